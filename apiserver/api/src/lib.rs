@@ -48,6 +48,7 @@ pub mod cel_library;
 pub mod schema;
 
 mod kinds;
+pub use kinds::row_of_kind;
 
 mod shared;
 

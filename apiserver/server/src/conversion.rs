@@ -1,5 +1,4 @@
-//! Conversion of built-in kinds that are served in two versions and stored in one: Events and
-//! HorizontalPodAutoscalers.
+//! Conversion of objects between the versions in which their kind is served.
 
 pub mod autoscaler;
 
@@ -8,24 +7,12 @@ use api::patch::VersionConverter;
 use api::status::Status;
 use async_trait::async_trait;
 use bytes::Bytes;
-use serde_json::{Map, Value};
-use std::sync::Arc;
+use serde_json::Value;
 
 use crate::document;
 use crate::fields;
 use crate::kind::Kind;
-
-/// Names of an Event's fields in the core group and in `events.k8s.io`.
-const EVENT_FIELDS: [(&str, &str); 8] = [
-    ("involvedObject", "regarding"),
-    ("message", "note"),
-    ("source", "deprecatedSource"),
-    ("firstTimestamp", "deprecatedFirstTimestamp"),
-    ("lastTimestamp", "deprecatedLastTimestamp"),
-    ("count", "deprecatedCount"),
-    ("reportingComponent", "reportingController"),
-    ("reportingInstance", "reportingInstance"),
-];
+use crate::kinds;
 
 /// Conversion of stored objects to the versions in which a kind is served.
 #[async_trait]
@@ -40,15 +27,6 @@ pub trait Converter: Send + Sync {
     async fn to_storage(&self, _kind: &Kind, _object: &Value) -> Result<Option<Value>, Status> {
         Ok(None)
     }
-}
-
-/// Converter of a built-in kind; `None` for kinds with one version.
-pub fn built_in(group: &str, resource: &str) -> Option<Arc<dyn Converter>> {
-    let several = matches!(
-        (group, resource),
-        ("" | "events.k8s.io", "events") | ("autoscaling", "horizontalpodautoscalers")
-    );
-    several.then(|| Arc::new(BuiltIn) as Arc<dyn Converter>)
 }
 
 /// Converts stored objects, each with its revision, to the kind's version; skips those already in it.
@@ -77,7 +55,7 @@ pub async fn object_to(kind: &Kind, object: Value) -> Result<Value, Status> {
 }
 
 /// Conversion of built-in kinds.
-struct BuiltIn;
+pub(crate) struct BuiltIn;
 
 #[async_trait]
 impl Converter for BuiltIn {
@@ -92,15 +70,10 @@ impl Converter for BuiltIn {
 
 /// Converts an object of a built-in kind.
 pub fn convert(object: Value, wanted: Gvk<'_>) -> Value {
-    let is = fields::text(&object, "/apiVersion");
-    if is == wanted.api_version() {
-        return object;
-    }
-    match (is, wanted.group, wanted.version) {
-        ("v1", "events.k8s.io", "v1") => event(object, wanted, |(old, new)| (old, new)),
-        ("events.k8s.io/v1", "", "v1") => event(object, wanted, |(old, new)| (new, old)),
-        ("autoscaling/v1", "autoscaling", "v2") => autoscaler::to_v2(object, wanted),
-        ("autoscaling/v2", "autoscaling", "v1") => autoscaler::to_v1(object, wanted),
+    match kinds::strategy(wanted).rules().convert {
+        Some(convert) if fields::text(&object, "/apiVersion") != wanted.api_version() => {
+            convert(object, wanted)
+        }
         _ => object,
     }
 }
@@ -130,40 +103,6 @@ impl VersionConverter for Versions<'_> {
         let mut object = object.clone();
         fields::set(&mut object, "/apiVersion", api_version);
         Some((object, ty))
-    }
-}
-
-fn event(
-    mut object: Value,
-    wanted: Gvk<'_>,
-    direction: impl Fn((&'static str, &'static str)) -> (&'static str, &'static str),
-) -> Value {
-    if let Some(map) = object.as_object_mut() {
-        let moved: Vec<(&str, Value)> = EVENT_FIELDS
-            .iter()
-            .map(|pair| direction(*pair))
-            .filter_map(|(from, to)| map.remove(from).map(|value| (to, value)))
-            .collect();
-        map.extend(moved.into_iter().map(|(key, value)| (key.to_owned(), value)));
-        reporting_fields(map, wanted.group.is_empty());
-        map.insert("apiVersion".into(), wanted.api_version().into());
-    }
-    object
-}
-
-/// Converts `reportingComponent` and `reportingInstance`: core Events always have them, `events.k8s.io` omits empty
-/// ones.
-fn reporting_fields(map: &mut Map<String, Value>, old: bool) {
-    if old {
-        for key in ["reportingComponent", "reportingInstance"] {
-            map.entry(key).or_insert_with(|| "".into());
-        }
-        return;
-    }
-    for key in ["reportingController", "reportingInstance"] {
-        if map.get(key).and_then(Value::as_str) == Some("") {
-            map.remove(key);
-        }
     }
 }
 

@@ -30,11 +30,12 @@ pub struct Kind {
 
 impl Kind {
     fn built_in(resource: &Resource) -> Self {
+        let strategy = kinds::strategy(resource.gvk());
         Self {
             resource: resource.clone(),
             folder: keys::folder(resource.group, resource.plural),
-            strategy: kinds::strategy(resource.group, resource.plural),
-            converter: conversion::built_in(resource.group, resource.plural),
+            strategy,
+            converter: strategy.rules().convert.map(|_| Arc::new(conversion::BuiltIn) as _),
             custom: None,
         }
     }

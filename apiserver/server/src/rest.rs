@@ -13,7 +13,7 @@ pub mod input;
 pub mod list;
 pub mod list_options;
 pub mod patch;
-pub mod pick;
+pub mod predicate;
 pub mod review;
 pub mod subresource;
 pub mod unstored;

@@ -7,6 +7,7 @@ use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
 use http::HeaderMap;
 use serde_json::Value;
+use std::borrow::Cow;
 
 use crate::identity::UserInfo;
 use crate::kind::Kind;
@@ -87,6 +88,16 @@ pub struct Rules {
     pub counts_disabled_fields: bool,
     /// The subresource `status` can be a Table.
     pub has_status_tables: bool,
+    /// Group that validation errors name, if it is not the kind's own.
+    pub invalid_group: Option<&'static str>,
+    /// A failed precondition of a DELETE names the resource instead of the kind, in the words of upstream's storage.
+    pub storage_precondition_errors: bool,
+    /// Converts an object from another version; `None` for kinds with one version.
+    pub convert: Option<fn(Value, Gvk<'_>) -> Value>,
+    /// Maps the name in a field selector to one of the kind's selectable fields.
+    pub field_label: fn(&str) -> Cow<'_, str>,
+    /// Value of a selectable field; `None` if it is the value at the field's path.
+    pub field_value: fn(&Value, &str) -> Option<String>,
 }
 
 /// Wordings of the error for an unsupported field selector.
@@ -120,6 +131,11 @@ impl Rules {
         deprecation: None,
         counts_disabled_fields: false,
         has_status_tables: true,
+        invalid_group: None,
+        storage_precondition_errors: false,
+        convert: None,
+        field_label: |label| Cow::Borrowed(label),
+        field_value: |_, _| None,
     };
 
     /// Default rules, with a generation that counts spec changes.

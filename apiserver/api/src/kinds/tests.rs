@@ -32,8 +32,8 @@ fn every_file_is_in_the_table() {
         for kind in kinds.filter(|path| !path.ends_with("mod.rs")) {
             let name =
                 |path: &Path| path.file_stem().expect("a name").to_string_lossy().into_owned();
-            let row = format!("    {}::{}::DEFINITION,\n", name(group), name(&kind));
-            assert!(text.contains(&row), "{} has no row in KINDS", kind.display());
+            let row = format!("    {}::{}::$item,\n", name(group), name(&kind));
+            assert!(text.contains(&row), "{} has no row in built_in_kinds", kind.display());
             count += 1;
         }
     }

@@ -249,8 +249,7 @@ pub fn validate(
     }
     let resource = &ctx.kind.resource;
     let name = fields::text(new, "/metadata/name");
-    // Upstream reports events of both groups in the core group.
-    let group = if resource.kind == "Event" { "" } else { resource.group };
+    let group = ctx.kind.strategy.rules().invalid_group.unwrap_or(resource.group);
     Err(Status::invalid(group, resource.kind, name, errors))
 }
 

@@ -302,13 +302,14 @@ pub fn check_preconditions(
     options: &DeleteOptions,
 ) -> Result<(), Status> {
     let is = |path| fields::text(object, path);
+    let as_storage = call.kind.strategy.rules().storage_precondition_errors;
     let refuse = |text: String| {
         let resource = &call.kind.resource;
-        let kind = if resource.plural == "namespaces" { resource.plural } else { resource.kind };
+        let kind = if as_storage { resource.plural } else { resource.kind };
         Err(Status::conflict(call.kind.resource.group, kind, name, &text))
     };
     if let Some(uid) = options.uid.as_deref().filter(|uid| *uid != is("/metadata/uid")) {
-        if call.kind.resource.plural == "namespaces" {
+        if as_storage {
             return refuse(format!(
                 "Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
                 is("/metadata/uid")

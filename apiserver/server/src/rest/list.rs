@@ -4,7 +4,7 @@ use api::status::Status;
 use bytes::Bytes;
 
 use super::list_options::{self, ListOptions, Match};
-use super::pick::Pick;
+use super::predicate::Predicate;
 use super::{Answer, Call, List, Payload, continue_token, get};
 use crate::conversion;
 use crate::storage::{self, Range, keys};
@@ -34,15 +34,15 @@ struct Plan {
 }
 
 pub async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
-    let pick = Pick::new(&call.kind, options)?;
+    let predicate = Predicate::new(&call.kind, options)?;
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
     let plan = plan(call, options, &prefix).await?;
-    let (mut range, end) = narrow(call, &pick, &prefix, &plan);
+    let (mut range, end) = narrow(call, &predicate, &prefix, &plan);
     let mut list = List::default();
     let mut revision = plan.revision;
     loop {
         range.revision = revision;
-        range.limit = match (plan.limit, pick.all()) {
+        range.limit = match (plan.limit, predicate.all()) {
             (0, _) => CHUNK,
             (limit, true) => limit - list.items.len(),
             (limit, false) => CHUNK.max(limit),
@@ -56,7 +56,7 @@ pub async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
         let last = page.items.last().map(|item| item.key.clone());
         let count = page.items.len();
         for (at, item) in page.items.into_iter().enumerate() {
-            if !pick.wants(&item.value) {
+            if !predicate.matches(&item.value) {
                 continue;
             }
             let key = item.key.clone();
@@ -64,7 +64,7 @@ pub async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
             if plan.limit > 0 && list.items.len() == plan.limit {
                 let more = page.more || at + 1 < count;
                 let left = page.count.saturating_sub(at + 1);
-                finish(&mut list, more.then_some((&key, left)), &prefix, revision, &pick);
+                finish(&mut list, more.then_some((&key, left)), &prefix, revision, &predicate);
                 return Ok(list);
             }
         }
@@ -83,13 +83,13 @@ fn finish(
     rest: Option<(&Bytes, usize)>,
     prefix: &Bytes,
     revision: i64,
-    pick: &Pick,
+    predicate: &Predicate,
 ) {
     list.revision = revision;
     let Some((key, left)) = rest else { return };
     let start = String::from_utf8_lossy(&key[prefix.len()..]);
     list.continue_token = continue_token::encode(&format!("{start}\0"), revision);
-    list.remaining = pick.all().then_some(left);
+    list.remaining = predicate.all().then_some(left);
 }
 
 /// Next possible key.
@@ -100,11 +100,11 @@ fn after(key: &Bytes) -> Bytes {
 }
 
 /// Range to read: the whole prefix, or the object that the field selector names.
-fn narrow(call: &Call, pick: &Pick, prefix: &Bytes, plan: &Plan) -> (Range, Bytes) {
+fn narrow(call: &Call, predicate: &Predicate, prefix: &Bytes, plan: &Plan) -> (Range, Bytes) {
     let mut range = Range { start: plan.start.clone(), ..Range::default() };
     let mut end = keys::prefix_end(prefix);
     let one = !call.kind.resource.namespaced || !call.namespace().is_empty();
-    if let Some(name) = pick.only_name().filter(|_| one && plan.from.is_none()) {
+    if let Some(name) = predicate.only_name().filter(|_| one && plan.from.is_none()) {
         range.start = call.key(call.namespace(), name);
         end = after(&range.start);
     }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use self::encode::{Encoder, Kind};
 use self::shared::SharedEvents;
 use super::list_options::{self, ListOptions};
-use super::pick::{self, Pick};
+use super::predicate::{self, Predicate};
 use super::{Answer, Call, Payload, get};
 use crate::conversion;
 use crate::storage::{self, Batch, Event, Range, Watch, keys};
@@ -35,11 +35,11 @@ const FRAME_BYTES: usize = 32 * 1024;
 /// Opens a watch.
 pub async fn watch(call: &Call) -> Result<Answer, Status> {
     let options = ListOptions::parse(&call.info, true)?;
-    let pick = Pick::new(&call.kind, &options)?;
+    let predicate = Predicate::new(&call.kind, &options)?;
     let wanted =
         list_options::revision(&options.revision).map_err(|text| Status::new(500, "", &text))?;
     let initial = options.initial_events == Some(true);
-    let session = open(call, &options, pick, wanted, initial).await?;
+    let session = open(call, &options, predicate, wanted, initial).await?;
     let frames = stream::unfold(session, |mut session| async move {
         let frame = session.next().await?;
         Some((Ok(Frame::data(frame)), session))
@@ -52,14 +52,14 @@ pub async fn watch(call: &Call) -> Result<Answer, Status> {
 async fn open(
     call: &Call,
     options: &ListOptions,
-    pick: Pick,
+    predicate: Predicate,
     wanted: i64,
     initial: bool,
 ) -> Result<Session, Status> {
     let storage = call.server.storage.clone();
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
-    let (start, end) = bounds(call, &pick, &prefix);
-    let pick = if start == prefix { pick } else { pick.within_name() };
+    let (start, end) = bounds(call, &predicate, &prefix);
+    let predicate = if start == prefix { predicate } else { predicate.within_name() };
     let mut first = None;
     let mut since = wanted;
     if initial || wanted == 0 {
@@ -68,7 +68,7 @@ async fn open(
             0 => since = storage.revision(),
             _ => {
                 if let Err(status) = get::wait_for(call, wanted).await {
-                    return Ok(Session::failed(call, options, pick, storage, status));
+                    return Ok(Session::failed(call, options, predicate, storage, status));
                 }
                 since = storage.revision();
             }
@@ -78,11 +78,11 @@ async fn open(
     let watch = match storage.watch(start, end.clone(), since + 1).await {
         Ok(watch) => watch,
         Err(storage::Error::Compacted) => {
-            return Ok(Session::failed(call, options, pick, storage, expired(since)));
+            return Ok(Session::failed(call, options, predicate, storage, expired(since)));
         }
         Err(error) => return Err(error.into()),
     };
-    let mut session = Session::new(call, options, pick, storage, Some(watch));
+    let mut session = Session::new(call, options, predicate, storage, Some(watch));
     session.initial = first.map(|start| Initial { start, end, revision: since });
     session.announce = initial && options.bookmarks;
     session.seen = since;
@@ -91,9 +91,9 @@ async fn open(
 }
 
 /// Range to watch: the whole prefix, or the object that the field selector names.
-fn bounds(call: &Call, pick: &Pick, prefix: &Bytes) -> (Bytes, Bytes) {
+fn bounds(call: &Call, predicate: &Predicate, prefix: &Bytes) -> (Bytes, Bytes) {
     let one = !call.kind.resource.namespaced || !call.namespace().is_empty();
-    match pick.only_name().filter(|_| one) {
+    match predicate.only_name().filter(|_| one) {
         Some(name) => {
             let key = call.key(call.namespace(), name);
             let mut end = key.to_vec();
@@ -151,7 +151,7 @@ struct Session {
     storage: storage::Shared,
     watch: Option<Box<dyn Watch>>,
     kind: Arc<crate::kind::Kind>,
-    pick: Pick,
+    predicate: Predicate,
     shared: Arc<SharedEvents>,
     encoder: Encoder,
     initial: Option<Initial>,
@@ -174,7 +174,7 @@ impl Session {
     fn new(
         call: &Call,
         options: &ListOptions,
-        pick: Pick,
+        predicate: Predicate,
         storage: storage::Shared,
         watch: Option<Box<dyn Watch>>,
     ) -> Self {
@@ -186,7 +186,7 @@ impl Session {
             storage,
             watch,
             kind: call.kind.clone(),
-            pick,
+            predicate,
             shared: Arc::clone(&shared),
             encoder: Encoder::new(call.kind.clone(), call.form, &call.info, shared),
             initial: None,
@@ -206,11 +206,11 @@ impl Session {
     fn failed(
         call: &Call,
         options: &ListOptions,
-        pick: Pick,
+        predicate: Predicate,
         storage: storage::Shared,
         status: Status,
     ) -> Self {
-        let mut session = Self::new(call, options, pick, storage, None);
+        let mut session = Self::new(call, options, predicate, storage, None);
         session.failure = Some(status);
         session
     }
@@ -296,7 +296,7 @@ impl Session {
 
     fn frame_of(&self, items: &[(Bytes, i64)]) -> Bytes {
         let mut frame = BytesMut::new();
-        for (value, revision) in items.iter().filter(|(value, _)| self.pick.wants(value)) {
+        for (value, revision) in items.iter().filter(|(value, _)| self.predicate.matches(value)) {
             frame.extend_from_slice(&self.encoder.event(Kind::Added, value, *revision));
         }
         frame.freeze()
@@ -327,21 +327,23 @@ impl Session {
 
     /// Event type of a change for this watch, whose selectors the object may begin or cease to match.
     fn classify(&self, event: &Event) -> Option<(Kind, Bytes)> {
-        let wants = |value: &Bytes, revision: i64| {
-            if self.pick.is_deep() {
-                if !self.pick.may_want(value) {
+        let matches = |value: &Bytes, revision: i64| {
+            // Versions of a custom resource differ in their selectable fields, so their watchers share nothing.
+            if self.predicate.is_deep() && self.kind.is_built_in() {
+                if !self.predicate.may_match(value) {
                     return false;
                 }
-                let visible = |object| pick::visible(&self.kind, object);
-                let tree = self.shared.tree((&event.key, revision), value, visible);
-                return tree.is_some_and(|tree| self.pick.wants_object(&tree));
+                let attributes = |object| predicate::attributes(&self.kind, &object);
+                let tree = self.shared.tree((&event.key, revision), value, attributes);
+                return tree.is_some_and(|tree| self.predicate.matches_attributes(&tree));
             }
-            self.pick.wants(value)
+            self.predicate.matches(value)
         };
         let before = event.previous.as_ref().map(|(value, _)| value);
-        let was = event.previous.as_ref().is_some_and(|(value, revision)| wants(value, *revision));
+        let was =
+            event.previous.as_ref().is_some_and(|(value, revision)| matches(value, *revision));
         match (&event.value, before) {
-            (Some(value), _) if wants(value, event.revision) => {
+            (Some(value), _) if matches(value, event.revision) => {
                 let kind = if was { Kind::Modified } else { Kind::Added };
                 Some((kind, value.clone()))
             }

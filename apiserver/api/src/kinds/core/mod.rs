@@ -14,3 +14,4 @@ pub(super) mod replication_controller;
 pub(super) mod resource_quota;
 pub(super) mod secret;
 pub(super) mod service;
+pub(super) mod service_account;

@@ -12,7 +12,9 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Rules, Strategy};
 
-pub struct CustomResourceDefinition;
+pub(crate) const STRATEGY: &dyn Strategy = &CustomResourceDefinition;
+
+struct CustomResourceDefinition;
 
 impl Strategy for CustomResourceDefinition {
     fn rules(&self) -> Rules {

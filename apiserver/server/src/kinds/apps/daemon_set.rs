@@ -8,7 +8,9 @@ use crate::strategy::{Ctx, Rules, Strategy};
 
 const TEMPLATE_GENERATION: &str = "/metadata/annotations/deprecated.daemonset.template.generation";
 
-pub struct DaemonSet;
+pub(crate) const STRATEGY: &dyn Strategy = &DaemonSet;
+
+struct DaemonSet;
 
 impl Strategy for DaemonSet {
     fn rules(&self) -> Rules {

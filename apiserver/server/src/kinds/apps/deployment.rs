@@ -9,7 +9,9 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Generation, Rules, Strategy};
 
-pub struct Deployment;
+pub(crate) const STRATEGY: &dyn Strategy = &Deployment;
+
+struct Deployment;
 
 impl Strategy for Deployment {
     fn rules(&self) -> Rules {

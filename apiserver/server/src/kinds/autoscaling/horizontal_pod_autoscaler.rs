@@ -8,11 +8,21 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Rules, Strategy};
 
-pub struct HorizontalPodAutoscaler;
+pub(crate) const STRATEGY: &dyn Strategy = &HorizontalPodAutoscaler;
+
+struct HorizontalPodAutoscaler;
+
+fn convert(object: Value, wanted: Gvk<'_>) -> Value {
+    match (fields::text(&object, "/apiVersion"), wanted.version) {
+        ("autoscaling/v1", "v2") => autoscaler::to_v2(object, wanted),
+        ("autoscaling/v2", "v1") => autoscaler::to_v1(object, wanted),
+        _ => object,
+    }
+}
 
 impl Strategy for HorizontalPodAutoscaler {
     fn rules(&self) -> Rules {
-        Rules::SPEC
+        Rules { convert: Some(convert), ..Rules::SPEC }
     }
 
     fn normalize(&self, object: &mut Value) {

@@ -10,12 +10,18 @@ const UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller
 /// Labels with the Job's name: legacy and current.
 const NAME_LABELS: [&str; 2] = ["job-name", "batch.kubernetes.io/job-name"];
 
-pub struct Job;
+pub(crate) const STRATEGY: &dyn Strategy = &Job;
+
+struct Job;
 
 impl Strategy for Job {
     fn rules(&self) -> Rules {
         Rules {
             orphans: true,
+            field_value: |job, label| {
+                (label == "status.successful")
+                    .then(|| job["status"]["succeeded"].as_i64().unwrap_or(0).to_string())
+            },
             field_selector_error: FieldSelectorError::NotSupportedForKind,
             disabled_fields: &["/spec/scheduling"],
             pod_spec: "/spec/template/spec",

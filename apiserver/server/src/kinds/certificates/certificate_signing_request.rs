@@ -9,7 +9,9 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
 
-pub struct SigningRequest;
+pub(crate) const STRATEGY: &dyn Strategy = &SigningRequest;
+
+struct SigningRequest;
 
 impl Strategy for SigningRequest {
     fn rules(&self) -> Rules {

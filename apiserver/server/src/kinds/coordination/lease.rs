@@ -13,7 +13,9 @@ use crate::strategy::{Change, Ctx, Rules, Strategy};
 /// Namespace of node heartbeats, which need no fence.
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
-pub struct Lease;
+pub(crate) const STRATEGY: &dyn Strategy = &Lease;
+
+struct Lease;
 
 impl Strategy for Lease {
     fn rules(&self) -> Rules {

@@ -9,7 +9,9 @@ use crate::strategy::{Ctx, Strategy};
 /// Maximum size of the data in bytes.
 const MAX_BYTES: usize = 1 << 20;
 
-pub struct ConfigMap;
+pub(crate) const STRATEGY: &dyn Strategy = &ConfigMap;
+
+struct ConfigMap;
 
 impl Strategy for ConfigMap {
     fn validate(&self, _ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {

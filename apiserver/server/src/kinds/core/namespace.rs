@@ -13,12 +13,15 @@ const FINALIZER: &str = "kubernetes";
 /// Label with the namespace's name.
 const NAME_LABEL: &str = "/metadata/labels/kubernetes.io~1metadata.name";
 
-pub struct Namespace;
+pub(crate) const STRATEGY: &dyn Strategy = &Namespace;
+
+struct Namespace;
 
 impl Strategy for Namespace {
     fn rules(&self) -> Rules {
         Rules {
             returns_deleted: true,
+            storage_precondition_errors: true,
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT
         }

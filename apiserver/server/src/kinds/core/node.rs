@@ -5,12 +5,18 @@ use serde_json::Value;
 use crate::fields;
 use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
 
-pub struct Node;
+pub(crate) const STRATEGY: &dyn Strategy = &Node;
+
+struct Node;
 
 impl Strategy for Node {
     fn rules(&self) -> Rules {
         Rules {
             keeps_status: true,
+            field_value: |node, label| {
+                (label == "spec.unschedulable")
+                    .then(|| fields::flag(node, "/spec/unschedulable").to_string())
+            },
             disabled_fields: &["/spec/podPreemptionPolicy", "/status/config"],
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT

@@ -6,7 +6,9 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Strategy};
 
-pub struct PersistentVolume;
+pub(crate) const STRATEGY: &dyn Strategy = &PersistentVolume;
+
+struct PersistentVolume;
 
 impl Strategy for PersistentVolume {
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {

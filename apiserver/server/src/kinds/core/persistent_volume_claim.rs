@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use crate::fields;
 use crate::strategy::{Ctx, Strategy};
 
-pub struct PersistentVolumeClaim;
+pub(crate) const STRATEGY: &dyn Strategy = &PersistentVolumeClaim;
+
+struct PersistentVolumeClaim;
 
 impl Strategy for PersistentVolumeClaim {
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {

@@ -11,7 +11,21 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, FieldSelectorError, Generation, Rules, Strategy};
 
-pub struct Pod;
+pub(crate) const STRATEGY: &dyn Strategy = &Pod;
+
+struct Pod;
+
+fn field_value(pod: &Value, label: &str) -> Option<String> {
+    match label {
+        "spec.host" => Some(fields::text(pod, "/spec/nodeName").to_owned()),
+        "spec.hostNetwork" => Some(fields::flag(pod, "/spec/hostNetwork").to_string()),
+        "status.podIPs" => {
+            let ips = fields::list(pod, "/status/podIPs").iter().map(|ip| fields::text(ip, "/ip"));
+            Some(ips.collect::<Vec<_>>().join(","))
+        }
+        _ => None,
+    }
+}
 
 impl Strategy for Pod {
     fn rules(&self) -> Rules {
@@ -20,6 +34,7 @@ impl Strategy for Pod {
             returns_deleted: true,
             field_selector_error: FieldSelectorError::NotSupported,
             pod_spec: "/spec",
+            field_value,
             ..Rules::DEFAULT
         }
     }

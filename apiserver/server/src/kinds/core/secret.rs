@@ -12,7 +12,9 @@ use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
 /// Maximum size of the data in bytes.
 const MAX_BYTES: usize = 1 << 20;
 
-pub struct Secret;
+pub(crate) const STRATEGY: &dyn Strategy = &Secret;
+
+struct Secret;
 
 impl Strategy for Secret {
     fn rules(&self) -> Rules {

@@ -17,7 +17,9 @@ use crate::strategy::{Change, Ctx, FieldSelectorError, Rules, Strategy};
 /// `clusterIP` of headless Services.
 const HEADLESS: &str = "None";
 
-pub struct Service;
+pub(crate) const STRATEGY: &dyn Strategy = &Service;
+
+struct Service;
 
 impl Strategy for Service {
     fn rules(&self) -> Rules {

@@ -8,7 +8,9 @@ use crate::strategy::{Ctx, Rules, Strategy};
 /// Annotation that limits the secrets that Pods can mount.
 const ENFORCE_MOUNTABLE_SECRETS: &str = "kubernetes.io/enforce-mountable-secrets";
 
-pub struct ServiceAccount;
+pub(crate) const STRATEGY: &dyn Strategy = &ServiceAccount;
+
+struct ServiceAccount;
 
 impl Strategy for ServiceAccount {
     fn rules(&self) -> Rules {

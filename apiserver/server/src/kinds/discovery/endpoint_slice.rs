@@ -5,7 +5,9 @@ use serde_json::Value;
 use crate::fields;
 use crate::strategy::{Ctx, Generation, Rules, Strategy};
 
-pub struct EndpointSlice;
+pub(crate) const STRATEGY: &dyn Strategy = &EndpointSlice;
+
+struct EndpointSlice;
 
 impl Strategy for EndpointSlice {
     fn rules(&self) -> Rules {

@@ -8,9 +8,9 @@ use crate::fields;
 use crate::strategy::{Change, Ctx, Rules, Strategy};
 
 /// Strategy of Roles and ClusterRoles.
-pub struct Role;
+pub(super) struct Role;
 /// Strategy of RoleBindings and ClusterRoleBindings.
-pub struct Binding;
+pub(super) struct Binding;
 
 const RULES: Rules = Rules { create_on_update: true, ..Rules::DEFAULT };
 

@@ -6,7 +6,9 @@ use serde_json::Value;
 use crate::fields;
 use crate::strategy::{Ctx, Generation, Rules, Strategy};
 
-pub struct PriorityClass;
+pub(crate) const STRATEGY: &dyn Strategy = &PriorityClass;
+
+struct PriorityClass;
 
 /// Name prefix of the built-in classes.
 const SYSTEM_PREFIX: &str = "system-";

@@ -7,7 +7,9 @@ use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Rules, Strategy};
 
-pub struct CsiNode;
+pub(crate) const STRATEGY: &dyn Strategy = &CsiNode;
+
+struct CsiNode;
 
 impl Strategy for CsiNode {
     fn rules(&self) -> Rules {

@@ -1,3 +1,0 @@
-//! Kinds of the group `apiextensions.k8s.io`.
-
-pub mod custom_resource_definition;

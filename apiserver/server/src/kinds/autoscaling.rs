@@ -1,3 +1,0 @@
-//! Kinds of the group `autoscaling`.
-
-pub mod horizontal_pod_autoscaler;

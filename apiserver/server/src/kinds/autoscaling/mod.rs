@@ -1,0 +1,3 @@
+//! Kinds of the group `autoscaling`.
+
+pub(super) mod horizontal_pod_autoscaler;

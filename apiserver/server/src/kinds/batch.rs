@@ -1,3 +1,0 @@
-//! Kinds of the group `batch`.
-
-pub mod job;

@@ -1,3 +1,0 @@
-//! Kinds of the group `certificates.k8s.io`.
-
-pub mod certificate_signing_request;

@@ -1,3 +1,0 @@
-//! Kinds of the group `coordination.k8s.io`.
-
-pub mod lease;

@@ -1,0 +1,5 @@
+//! Write rules of Ingresses.
+
+use crate::strategy::{Plain, Rules, Strategy};
+
+pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules::SPEC);

@@ -1,3 +1,0 @@
-//! Kinds of the group `rbac.authorization.k8s.io`.
-
-pub mod grant;

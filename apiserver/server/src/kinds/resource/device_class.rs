@@ -1,0 +1,5 @@
+//! Write rules of DeviceClasses.
+
+use crate::strategy::{Plain, Rules, Strategy};
+
+pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules { returns_deleted: true, ..Rules::SPEC });

@@ -1,0 +1,7 @@
+//! Kinds of the group `resource.k8s.io`.
+
+pub(super) mod device_class;
+pub(super) mod device_taint_rule;
+pub(super) mod resource_claim;
+pub(super) mod resource_claim_template;
+pub(super) mod resource_slice;

@@ -1,0 +1,20 @@
+//! Write rules of ResourceSlices.
+
+use crate::strategy::{FieldSelectorError, Plain, Rules, Strategy};
+
+pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
+    counts_disabled_fields: true,
+    field_selector_error: FieldSelectorError::NotSupportedForVersion,
+    returns_deleted: true,
+    disabled_fields: &[
+        "/spec/devices/*/attributes/*/bools",
+        "/spec/devices/*/attributes/*/ints",
+        "/spec/devices/*/attributes/*/strings",
+        "/spec/devices/*/attributes/*/versions",
+        "/spec/devices/*/consumesCounters/*/compatibilityGroups",
+        "/spec/devices/*/nodeAllocatableResources",
+        "/spec/partitionTypeAttribute",
+        "/spec/skipNodeOperations",
+    ],
+    ..Rules::SPEC
+});

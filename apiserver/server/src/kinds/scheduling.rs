@@ -1,3 +1,0 @@
-//! Kinds of the group `scheduling.k8s.io`.
-
-pub mod priority_class;

@@ -1,0 +1,6 @@
+//! Write rules of CSIStorageCapacities.
+
+use crate::strategy::{Plain, Rules, Strategy};
+
+pub(crate) const STRATEGY: &dyn Strategy =
+    &Plain(Rules { unconditional_update: false, ..Rules::DEFAULT });

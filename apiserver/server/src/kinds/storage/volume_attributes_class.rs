@@ -1,0 +1,6 @@
+//! Write rules of VolumeAttributesClasses.
+
+use crate::strategy::{Plain, Rules, Strategy};
+
+pub(crate) const STRATEGY: &dyn Strategy =
+    &Plain(Rules { returns_deleted: true, ..Rules::DEFAULT });

@@ -1,0 +1,256 @@
+//! Label and field selectors, applied to stored objects.
+
+use api::selector::{Fields, Labels, Operator};
+use api::status::Status;
+use memchr::memmem::Finder;
+use serde_json::{Map, Value, json};
+
+use super::list_options::ListOptions;
+use crate::document;
+use crate::kind::Kind;
+use crate::strategy::{FieldSelectorError, Rules};
+
+/// Compiled selectors. They parse stored objects only as far as needed.
+#[derive(Debug)]
+pub struct Predicate {
+    rules: Rules,
+    labels: Option<Labels>,
+    fields: Option<Fields>,
+    /// A selector names fields other than name and namespace, so that objects must be parsed whole.
+    deep: bool,
+    /// JSON text that every selected object contains. Most other objects are excluded by it without being parsed.
+    texts: Vec<Finder<'static>>,
+}
+
+impl Predicate {
+    /// Compiles the selectors of a request for a kind.
+    pub fn new(kind: &Kind, options: &ListOptions) -> Result<Self, Status> {
+        let rules = kind.strategy.rules();
+        let mut deep = false;
+        if let Some(fields) = &options.fields {
+            for path in fields.paths().map(rules.field_label) {
+                if !kind.resource.selectable_fields.contains(&&*path) {
+                    return Err(unknown(kind, &path));
+                }
+                deep |= !matches!(&*path, "metadata.name" | "metadata.namespace");
+            }
+        }
+        let texts = texts(options.labels.as_ref(), options.fields.as_ref());
+        Ok(Self {
+            rules,
+            labels: options.labels.clone(),
+            fields: options.fields.clone(),
+            deep,
+            texts,
+        })
+    }
+
+    pub fn all(&self) -> bool {
+        self.labels.is_none() && self.fields.is_none()
+    }
+
+    /// Whether objects must be parsed whole; watchers share the result.
+    pub fn is_deep(&self) -> bool {
+        self.deep
+    }
+
+    /// Whether a stored object may be selected: false if it lacks a text that selected objects contain.
+    pub fn may_match(&self, stored: &[u8]) -> bool {
+        self.texts.iter().all(|text| text.find(stored).is_some())
+    }
+
+    /// Whether a stored object is selected.
+    pub fn matches(&self, stored: &[u8]) -> bool {
+        if self.all() {
+            return true;
+        }
+        if !self.may_match(stored) {
+            return false;
+        }
+        if self.deep {
+            return serde_json::from_slice(stored).is_ok_and(|object| self.matches_object(&object));
+        }
+        let Ok(head) = document::head(stored) else { return false };
+        let metadata = head.metadata;
+        let labelled = self.labels.as_ref().is_none_or(|labels| labels.matches(&metadata.labels));
+        labelled
+            && self.fields.as_ref().is_none_or(|fields| {
+                fields.matches(|path| match path {
+                    "metadata.name" => metadata.name.clone().into_owned(),
+                    "metadata.namespace" => metadata.namespace.clone().into_owned(),
+                    _ => String::new(),
+                })
+            })
+    }
+
+    /// Whether a parsed object is selected.
+    fn matches_object(&self, object: &Value) -> bool {
+        self.matches_with(&object["metadata"]["labels"], |label| value(&self.rules, object, label))
+    }
+
+    /// Whether an object with these [`attributes`] is selected.
+    pub fn matches_attributes(&self, attributes: &Value) -> bool {
+        self.matches_with(&attributes["labels"], |label| {
+            attributes["fields"][label].as_str().unwrap_or_default().to_owned()
+        })
+    }
+
+    fn matches_with(&self, labels: &Value, field: impl Fn(&str) -> String) -> bool {
+        let labelled = self.labels.as_ref().is_none_or(|selector| {
+            let map = labels.as_object().into_iter().flatten();
+            let map = map.map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned()));
+            selector.matches(&map.collect())
+        });
+        labelled
+            && self.fields.as_ref().is_none_or(|fields| {
+                fields.matches(|label| field(&(self.rules.field_label)(label)))
+            })
+    }
+
+    /// The rest of the selectors for a range that has only the object of the selected name.
+    pub fn within_name(self) -> Self {
+        let only = self.fields.as_ref().is_some_and(|fields| {
+            fields.paths().eq(["metadata.name"]) && fields.exact("metadata.name").is_some()
+        });
+        if only && self.labels.is_none() {
+            Self { fields: None, texts: Vec::new(), ..self }
+        } else {
+            self
+        }
+    }
+
+    /// The selected name, if the field selector allows just one.
+    pub fn only_name(&self) -> Option<&str> {
+        self.fields.as_ref()?.exact("metadata.name")
+    }
+}
+
+/// Texts of the stored JSON that all objects contain which the selectors select.
+fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static>> {
+    let label = |(key, value): (&str, &str)| format!("{}:{}", Value::from(key), Value::from(value));
+    let labels = labels.into_iter().flat_map(Labels::requirements).filter_map(|requirement| {
+        let exact = matches!(requirement.operator, Operator::Equals | Operator::DoubleEquals);
+        let value = requirement.values.first().filter(|_| exact)?;
+        Some(label((&requirement.key, value)))
+    });
+    let fields = fields.into_iter().flat_map(Fields::exact_terms).filter_map(|(_, value)| {
+        // Numbers and booleans have no quotes, empty texts and defaults may be missing, lists are joined.
+        let is_text = !value.is_empty() && serde_json::from_str::<Value>(value).is_err();
+        (is_text && !value.contains(',')).then(|| Value::from(value).to_string())
+    });
+    labels.chain(fields).map(|text| Finder::new(&text).into_owned()).collect()
+}
+
+/// Reduces an object to what selectors can name: its labels and the values of its selectable fields.
+pub fn attributes(kind: &Kind, object: &Value) -> Value {
+    let rules = kind.strategy.rules();
+    let field = |label: &&str| ((*label).to_owned(), value(&rules, object, label).into());
+    let fields: Map<String, Value> = kind.resource.selectable_fields.iter().map(field).collect();
+    json!({"labels": object["metadata"]["labels"], "fields": fields})
+}
+
+/// Value of a selectable field.
+fn value(rules: &Rules, object: &Value, label: &str) -> String {
+    (rules.field_value)(object, label).unwrap_or_else(|| {
+        match label.split('.').fold(object, |value, key| &value[key]) {
+            Value::String(text) => text.clone(),
+            Value::Null => String::new(),
+            other => other.to_string(),
+        }
+    })
+}
+
+/// 400 for an unsupported field selector.
+fn unknown(kind: &Kind, path: &str) -> Status {
+    let text = match kind.strategy.rules().field_selector_error {
+        FieldSelectorError::NotSupported => format!("field label not supported: {path}"),
+        FieldSelectorError::NotSupportedForVersion => {
+            let version = kind.resource.api_version();
+            let kind = kind.resource.kind;
+            format!("field label not supported for {version}, Kind={kind}: {path}")
+        }
+        FieldSelectorError::NotSupportedForKind => {
+            format!("field label {path:?} not supported for {}", kind.resource.kind)
+        }
+        FieldSelectorError::NotKnown => format!(
+            "{path:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
+        ),
+    };
+    Status::bad_request(&text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kind::Kinds;
+
+    #[test]
+    fn objects_are_excluded_only_by_texts_that_selected_ones_contain() {
+        let kinds = Kinds::built_in();
+        let pods = kinds.get("", "v1", "pods").expect("pods");
+        let pod = json!({"apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": "p", "namespace": "ns", "labels": {"a": "b", "e": ""}},
+            "spec": {"nodeName": "n-1"}, "status": {"phase": "Running",
+            "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]}});
+        let stored = document::encode(&pod);
+        let matches = |labels: &str, fields: &str| {
+            let options = ListOptions {
+                labels: (!labels.is_empty()).then(|| Labels::parse(labels).expect("a selector")),
+                fields: (!fields.is_empty()).then(|| Fields::parse(fields).expect("a selector")),
+                ..ListOptions::default()
+            };
+            let predicate = Predicate::new(&pods, &options).expect("selectable fields");
+            assert!(
+                predicate.may_match(&stored) || !predicate.matches_object(&pod),
+                "{labels} {fields}"
+            );
+            assert_eq!(
+                predicate.matches_attributes(&attributes(&pods, &pod)),
+                predicate.matches(&stored)
+            );
+            predicate.matches(&stored)
+        };
+        for labels in ["a=b", "a==b,e=", "a in (b)", "a in (b,c)", "a!=c", "x!=b", "!x", "a"] {
+            assert!(matches(labels, ""), "{labels}");
+        }
+        for fields in [
+            "spec.nodeName=n-1,metadata.name=p",
+            "spec.hostNetwork=false",
+            "spec.host=n-1",
+            "status.podIP=10.0.0.1",
+            "status.podIPs=10.0.0.1\\,fd00::1",
+            "status.nominatedNodeName=",
+            "spec.nodeName!=n",
+        ] {
+            assert!(matches("", fields), "{fields}");
+        }
+        assert!(!matches("a=c", "") && !matches("b=a", "") && !matches("x=", ""));
+        assert!(!matches("", "spec.nodeName=n") && !matches("", "spec.nodeName=p"));
+    }
+
+    #[test]
+    fn field_aliases_of_one_kind_do_not_apply_to_others() {
+        let route = json!({"spec": {"host": "example.com"}, "source": "git"});
+        let values = ["spec.host", "source", "spec.hostNetwork"];
+        let values = values.map(|label| value(&Rules::DEFAULT, &route, label));
+        assert_eq!(values, ["example.com", "git", ""]);
+    }
+
+    #[test]
+    fn events_of_both_groups_are_selected_by_the_fields_of_either() {
+        let old = json!({"involvedObject": {"name": "p"}, "source": {}, "reportingComponent": "c"});
+        let new = json!({"regarding": {"name": "p"}, "reportingController": "c"});
+        for (group, selector, expected) in [
+            ("", "involvedObject.name=p,source=c", true),
+            ("", "involvedObject.name=c", false),
+            ("events.k8s.io", "regarding.name=p,reportingController=c", true),
+            ("events.k8s.io", "reportingController=p", false),
+        ] {
+            let kind = Kinds::built_in().get(group, "v1", "events").expect("events");
+            let fields = Some(Fields::parse(selector).expect("a selector"));
+            let options = ListOptions { fields, ..ListOptions::default() };
+            let predicate = Predicate::new(&kind, &options).expect("selectable fields");
+            assert_eq!([&old, &new].map(|event| predicate.matches_object(event)), [expected; 2]);
+        }
+    }
+}
