@@ -225,14 +225,18 @@ pub fn is_full(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::StorageFull
 }
 
-/// Converts an error of RocksDB. A full disk becomes [`io::ErrorKind::StorageFull`], all else is of
-/// no particular kind.
+/// Converts an error of RocksDB. A full disk becomes [`io::ErrorKind::StorageFull`], a database that is open
+/// elsewhere [`io::ErrorKind::ResourceBusy`].
 pub fn storage_error(error: rocksdb::Error) -> io::Error {
-    // RocksDB reports it in the text only, with the same words for all operations.
-    if error.as_ref().contains("No space left on device") {
-        return io::Error::new(io::ErrorKind::StorageFull, error);
-    }
-    io::Error::other(error)
+    // RocksDB's C API reports errors as text only.
+    let kind = match error.as_ref() {
+        text if text.contains("No space left on device") => io::ErrorKind::StorageFull,
+        text if text.contains("While lock file") || text.contains("lock hold by") => {
+            io::ErrorKind::ResourceBusy
+        }
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, error)
 }
 
 /// Creates a file with allocated blocks.
@@ -268,6 +272,16 @@ mod tests {
 
     fn reserve(name: &str) -> Reserve {
         Reserve::at(path(name), 8192)
+    }
+
+    #[test]
+    fn a_database_that_is_open_elsewhere_is_busy() {
+        let dir = path("locked");
+        let open = rocksdb::DB::open_default(&dir).unwrap();
+        let error = rocksdb::DB::open_default(&dir).unwrap_err();
+        assert_eq!(storage_error(error).kind(), io::ErrorKind::ResourceBusy);
+        drop(open);
+        std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

@@ -58,9 +58,9 @@ impl Plugin for ServiceAccount {
             fields::set(pod, "/spec/imagePullSecrets", secrets.to_vec());
         }
         match unlisted(pod, &account) {
-            Some(why) => {
-                let why = format!("{why} is not allowed because service account {name} does not");
-                let what = if why.starts_with("image") { "imagePullSecret" } else { "secret" };
+            Some((reference, what)) => {
+                let why =
+                    format!("{reference} is not allowed because service account {name} does not");
                 Err(review.forbidden(Some(pod), &format!("{why} reference that {what}")))
             }
             None => Ok(()),
@@ -123,8 +123,8 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns an error for a secret that the Pod uses and the account doesn't list.
-fn unlisted(pod: &Value, account: &Value) -> Option<String> {
+/// Finds a secret that the Pod uses and the account doesn't list: the reference to it, and its noun in the error.
+fn unlisted(pod: &Value, account: &Value) -> Option<(String, &'static str)> {
     if fields::text(account, ENFORCE_MOUNTABLE_SECRETS) != "true" {
         return None;
     }
@@ -136,7 +136,7 @@ fn unlisted(pod: &Value, account: &Value) -> Option<String> {
     let volumes = volumes.filter(|volume| fields::has(volume, "/secret"));
     let mut volumes = volumes.map(|volume| fields::text(volume, "/secret/secretName"));
     if let Some(name) = volumes.find(|name| !secrets.contains(name)) {
-        return Some(format!("volume with secret.secretName={name:?}"));
+        return Some((format!("volume with secret.secretName={name:?}"), "secret"));
     }
     for (path, noun) in [
         ("/spec/initContainers", "init container"),
@@ -145,13 +145,13 @@ fn unlisted(pod: &Value, account: &Value) -> Option<String> {
     ] {
         let mut found = fields::list(pod, path).iter();
         if let Some(found) = found.find_map(|one| unlisted_env(one, noun, &secrets)) {
-            return Some(found);
+            return Some((found, "secret"));
         }
     }
     let own = fields::list(pod, "/spec/imagePullSecrets").iter().enumerate();
     let mut own = own.map(|(at, one)| (at, fields::text(one, "/name")));
     let (at, name) = own.find(|(_, name)| !pull.contains(name))?;
-    Some(format!("imagePullSecrets[{at}].name={name:?}"))
+    Some((format!("imagePullSecrets[{at}].name={name:?}"), "imagePullSecret"))
 }
 
 fn unlisted_env(container: &Value, noun: &str, secrets: &[&str]) -> Option<String> {
@@ -221,7 +221,7 @@ mod tests {
         };
         assert_eq!(unlisted(&pod("good"), &account), None);
         let wanted = "container c with envFrom referencing secret.secretName=\"bad\"";
-        assert_eq!(unlisted(&pod("bad"), &account).as_deref(), Some(wanted));
+        assert_eq!(unlisted(&pod("bad"), &account), Some((wanted.to_owned(), "secret")));
         assert_eq!(unlisted(&pod("bad"), &json!({})), None);
     }
 

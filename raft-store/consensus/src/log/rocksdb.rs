@@ -32,7 +32,9 @@ impl RocksDisk {
         loop {
             match reserve.open(|| DB::open(&options(), dir).map_err(storage_error)) {
                 Ok(db) => return Ok(Self { db }),
-                Err(error) if is_locked(&error) && Instant::now() < deadline => {
+                Err(error)
+                    if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline =>
+                {
                     sleep(LOCK_POLL_INTERVAL).await;
                 }
                 Err(error) => return Err(error),
@@ -89,11 +91,6 @@ impl LogDisk for RocksDisk {
     fn write<'a>(&'a self, writes: &'a [Write], sync: bool) -> BoxFuture<'a, io::Result<()>> {
         future::ready(self.write_blocking(writes, sync)).boxed()
     }
-}
-
-/// RocksDB reports a held lock in the error's text only.
-fn is_locked(error: &io::Error) -> bool {
-    error.to_string().contains("lock")
 }
 
 fn options() -> Options {

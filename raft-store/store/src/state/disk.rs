@@ -130,7 +130,7 @@ impl Disk {
                     });
                 }
                 Err(error)
-                    if error.to_string().contains("lock")
+                    if error.kind() == io::ErrorKind::ResourceBusy
                         && std::time::Instant::now() < deadline =>
                 {
                     std::thread::park_timeout(Duration::from_millis(20));
