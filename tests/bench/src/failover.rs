@@ -17,7 +17,7 @@ const KILLS: usize = 20;
 const CUTS: usize = 20;
 /// Time between the end of a partition and the next one. TCP connections resume up to two seconds after the end, and
 /// two failures at once would be another measurement.
-const REPAIR: Duration = Duration::from_secs(3);
+const RECOVERY_DELAY: Duration = Duration::from_secs(3);
 /// Acknowledged writes required before and after a failure.
 const ENOUGH: usize = 50;
 /// Leases of components with leader election.
@@ -102,7 +102,7 @@ async fn cut(cluster: &Cluster, label: &str, client: Client) -> Result<Duration>
     let outage = outage(writer, moment).await;
     cluster.host("heal", &leader).await?;
     serves(cluster, &leader).await?;
-    tokio::time::sleep(REPAIR).await;
+    tokio::time::sleep(RECOVERY_DELAY).await;
     outage
 }
 

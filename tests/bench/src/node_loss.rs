@@ -2,6 +2,7 @@
 //!
 //! The nodes are only Node objects, whose Leases this program renews, with Pods that are reported as ready. The
 //! controllers run in a separate process with upstream's intervals, so nothing else is measured.
+//! `BENCH_CONTROLLERS` names another binary for that process, to compare two versions on the same API server.
 
 use anyhow::{Context, Result, bail};
 use client::{Client, ListOptions, Patch};
@@ -23,6 +24,8 @@ use std::{
 };
 use tokio::process::Command;
 
+use crate::usage::Usage;
+
 /// Number of nodes, unless `BENCH_NODES` is set.
 const NODES: usize = 1000;
 /// Pods on each node.
@@ -35,8 +38,6 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 const QUIET: Duration = Duration::from_secs(10);
 /// Namespace of node Leases.
 const LEASES: &str = "kube-node-lease";
-/// Clock ticks per second in `/proc`; `USER_HZ` is always 100.
-const TICKS: f64 = 100.0;
 
 /// Runs the benchmark and prints its figures.
 pub(crate) async fn run() -> Result<()> {
@@ -51,7 +52,8 @@ pub(crate) async fn run() -> Result<()> {
         ..Options::simulated(0)
     };
     let mut cluster = Cluster::start(options).await?;
-    let mut controllers = Command::new(binary())
+    let program = std::env::var_os("BENCH_CONTROLLERS").map_or_else(binary, Into::into);
+    let mut controllers = Command::new(program)
         .arg("controllers")
         .arg(format!("--kubeconfig={}", cluster.dir().join("kubeconfig").display()))
         .arg(format!("--root-ca-file={}", cluster.dir().join("pki/ca.crt").display()))
@@ -100,16 +102,7 @@ pub(crate) async fn run() -> Result<()> {
 
 /// CPU time of a process in seconds.
 fn seconds(pid: u32) -> Result<f64> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).context("reading its times")?;
-    ticks(&text).map(|ticks| ticks / TICKS).context("no times in /proc")
-}
-
-/// Sum of user and system time in `/proc/PID/stat`; fields are counted from the end of the name, which may contain
-/// blanks.
-fn ticks(stat: &str) -> Option<f64> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut times = fields.split_whitespace().skip(11).map(str::parse::<f64>);
-    Some(times.next()?.ok()? + times.next()?.ok()?)
+    Ok(Usage::of([pid.try_into()?])?.processor_micros as f64 / 1e6)
 }
 
 /// Waits until the controllers are idle; returns their CPU time during [`QUIET`].
@@ -190,16 +183,5 @@ async fn beat(client: Client, nodes: Range<usize>) {
             }
         })
         .await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ticks;
-
-    #[test]
-    fn times_are_parsed_after_a_name_with_spaces() {
-        let stat = "7 (a (b) c) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 1 0 99";
-        assert_eq!(ticks(stat), Some(300.0));
     }
 }

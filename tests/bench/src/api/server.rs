@@ -10,7 +10,6 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
 
-use crate::store::group::free_ports;
 use crate::usage::Usage;
 
 /// Timeout for a server to serve requests.
@@ -119,7 +118,9 @@ pub(crate) async fn send(
 }
 
 fn ports() -> Result<[u16; 3]> {
-    free_ports(3)?.try_into().map_err(|_| anyhow::anyhow!("no free ports"))
+    let bind = || std::net::TcpListener::bind("127.0.0.1:0");
+    let (api, client, peer) = (bind()?, bind()?, bind()?);
+    Ok([api.local_addr()?.port(), client.local_addr()?.port(), peer.local_addr()?.port()])
 }
 
 /// Flags of the store.

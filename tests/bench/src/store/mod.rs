@@ -5,10 +5,11 @@
 //! Members and load generator share the processors of this machine, so every figure includes the load generator's CPU
 //! time.
 
-pub(crate) mod group;
+mod group;
 mod stream;
 
 use anyhow::{Context, Result, bail};
+use harness::store::Program;
 use nix::sys::resource::{UsageWho, getrusage};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -141,14 +142,20 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
     println!(
         "-- {what}: fsync of 4 KiB p50 {median:.2} ms, p99 {worst:.2} ms (on a quiet machine)"
     );
-    let ours = Rival { name: "trireme", program: harness::binary(), command: &["store"] };
-    let theirs = Rival { name: "etcd", program: tools.join("etcd"), command: &[] };
+    let ours = Rival {
+        name: "trireme",
+        program: Program { path: harness::binary(), arguments: vec!["store".into()] },
+    };
+    let theirs = Rival {
+        name: "etcd",
+        program: Program { path: tools.join("etcd"), arguments: Vec::new() },
+    };
     let mut all: BTreeMap<(usize, &str), Vec<Figures>> = BTreeMap::new();
     let mut memory: BTreeMap<&str, u64> = BTreeMap::new();
     for round in 0..ROUNDS {
         let mut groups = Vec::new();
         for rival in [&ours, &theirs] {
-            let group = Group::start(rival, &root.join(format!("{}-{round}", rival.name))).await?;
+            let group = Group::start(rival, root).await?;
             group.pause()?;
             groups.push((rival.name, group));
         }
@@ -165,8 +172,6 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
         for (name, group) in groups {
             let most = memory.entry(name).or_default();
             *most = (*most).max(group.usage()?.memory);
-            group.stop().await?;
-            std::fs::remove_dir_all(root.join(format!("{name}-{round}")))?;
         }
     }
     table(&all);
@@ -207,7 +212,7 @@ struct Told {
 
 async fn benchmark(tools: &Path, group: &Group, load: &Load) -> Result<Told> {
     let run = Command::new(tools.join("benchmark"))
-        .arg(format!("--endpoints={}", group.endpoints))
+        .arg(format!("--endpoints={}", group.endpoints()))
         .arg(format!("--clients={}", load.clients))
         .arg(format!("--conns={}", load.connections))
         .arg("--precise")

@@ -32,8 +32,7 @@ const STREAM: Load = Load {
 /// Measures both stores once and prints a line for each.
 pub(super) async fn measure(tools: &Path, rivals: [&Rival; 2], root: &Path) -> Result<()> {
     for rival in rivals {
-        let dir = root.join(format!("{}-stream", rival.name));
-        let group = Group::start(rival, &dir).await?;
+        let group = Group::start(rival, root).await?;
         let fill = benchmark(tools, &group, &FILL).await?;
         let before = group.usage()?;
         let stream = benchmark(tools, &group, &STREAM).await?;
@@ -47,8 +46,6 @@ pub(super) async fn measure(tools: &Path, rivals: [&Rival; 2], root: &Path) -> R
             1.0 / stream.rate,
             crate::figures::megabytes(after.memory),
         );
-        group.stop().await?;
-        std::fs::remove_dir_all(&dir)?;
     }
     Ok(())
 }

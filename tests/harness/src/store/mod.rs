@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -41,6 +41,14 @@ pub struct Isolation {
     pub process_faults: bool,
 }
 
+/// A store program that takes etcd's flags.
+#[derive(Debug, Clone)]
+pub struct Program {
+    pub path: PathBuf,
+    /// Arguments before the flags of a member.
+    pub arguments: Vec<String>,
+}
+
 /// A member's addresses and process.
 struct Member {
     name: String,
@@ -56,6 +64,7 @@ struct Member {
 
 /// Three members. Dropping them kills their processes; a panic keeps their directory.
 pub struct Members {
+    program: Program,
     dir: PathBuf,
     members: Vec<Member>,
     // Dropped after the processes that use them.
@@ -74,16 +83,29 @@ impl Members {
 
     /// Starts a cluster whose members have their own resources, and waits for a leader.
     pub async fn with(isolation: Isolation) -> Result<Self> {
+        let arguments = vec!["store".into(), format!("--snapshot-catchup-entries={KEPT_ENTRIES}")];
+        Self::of(Program { path: binary(), arguments }, &std::env::temp_dir(), isolation).await
+    }
+
+    /// Starts a cluster of any store program in a new directory below `root`, and waits for a leader.
+    pub async fn of(program: Program, root: &Path, isolation: Isolation) -> Result<Self> {
         faults::remove_leftovers()?;
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let process = std::process::id();
-        let dir = std::env::temp_dir().join(format!("{PREFIX}{process}-{number}"));
+        let dir = root.join(format!("{PREFIX}{process}-{number}"));
         let _ = std::fs::remove_dir_all(&dir);
         std::fs::create_dir_all(&dir)?;
         let network = if isolation.hosts { Some(Network::new(MEMBERS).await?) } else { None };
         let (disks, process_faults) = (Vec::new(), Vec::new());
-        let mut members =
-            Self { dir, members: Vec::new(), network, disks, process_faults, is_kept: false };
+        let mut members = Self {
+            program,
+            dir,
+            members: Vec::new(),
+            network,
+            disks,
+            process_faults,
+            is_kept: false,
+        };
         for at in 0..MEMBERS {
             if isolation.disks {
                 members.disks.push(Disk::new(&members.dir, at).await?);
@@ -146,16 +168,16 @@ impl Members {
             Some(network) => {
                 let launcher = network.launcher(at);
                 let mut command = Command::new(&launcher[0]);
-                command.args(&launcher[1..]).arg(binary());
+                command.args(&launcher[1..]).arg(&self.program.path);
                 command
             }
-            None => Command::new(binary()),
+            None => Command::new(&self.program.path),
         };
-        if let Some(ill) = self.process_faults.get(at) {
-            command.envs(ill.environment.clone());
+        if let Some(faults) = self.process_faults.get(at) {
+            command.envs(faults.environment.clone());
         }
         let child = command
-            .arg("store")
+            .args(&self.program.arguments)
             .arg(format!("--name={name}"))
             .arg(format!("--data-dir={}", self.data_dir(at).display()))
             .arg(format!("--listen-client-urls=http://{client}"))
@@ -164,14 +186,13 @@ impl Members {
             .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
             .arg(format!("--initial-cluster={}", initial.join(",")))
             .arg(format!("--initial-cluster-state={}", if *joins { "existing" } else { "new" }))
-            .arg(format!("--snapshot-catchup-entries={KEPT_ENTRIES}"))
             .current_dir(&home)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .kill_on_drop(true)
             .spawn()
-            .context("starting trireme store")?;
+            .with_context(|| format!("starting {}", self.program.path.display()))?;
         self.members[at].process = Some(child);
         Ok(())
     }
@@ -234,9 +255,17 @@ impl Members {
     }
 
     fn signal(&self, at: usize, signal: Signal) -> Result<()> {
+        kill(Pid::from_raw(self.pid(at)?), signal).context("signalling a member")
+    }
+
+    /// Process ID of a running member.
+    pub fn pid(&self, at: usize) -> Result<i32> {
         let child = self.members[at].process.as_ref().context("it is not running")?;
-        let pid = i32::try_from(child.id().context("it has exited")?)?;
-        kill(Pid::from_raw(pid), signal).context("signalling a member")
+        Ok(i32::try_from(child.id().context("it has exited")?)?)
+    }
+
+    pub fn client_url(&self, at: usize) -> String {
+        format!("http://{}", self.members[at].client)
     }
 
     /// Members that exited by themselves.

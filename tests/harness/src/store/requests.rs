@@ -17,8 +17,8 @@ use crate::until_some;
 impl Members {
     /// New connection to a member, opened on first use.
     pub fn channel(&self, at: usize) -> Channel {
-        let url = format!("http://{}", self.members[at].client);
-        let endpoint = Endpoint::from_shared(url).expect("a host and a port make a URL");
+        let endpoint =
+            Endpoint::from_shared(self.client_url(at)).expect("a host and a port make a URL");
         endpoint.connect_timeout(STATUS_TIMEOUT).connect_lazy()
     }
 
