@@ -22,6 +22,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stdx::Shutdown;
+use stdx::backoff::Backoff;
 use stdx::pki::{Authority, CertSpec, Certificate, Issued, issuer_index, write_public};
 use url::Url;
 
@@ -42,8 +43,8 @@ const RENEWAL_FRACTIONS: std::ops::Range<f64> = 0.7..0.9;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum interval between two checks.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Range of the back-off after failures.
-const RETRY_DELAYS: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_secs(15);
+/// Back-off after failures.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
 
 /// Identity of a node and paths of its certificates.
 #[derive(Clone, Debug)]
@@ -104,7 +105,7 @@ impl Certificates {
 
     /// Obtains the certificates that the node can't start without; retries while the masters are unreachable.
     pub(crate) async fn prepare(&self) -> Result<()> {
-        let mut delay = RETRY_DELAYS.start;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             let error = match self.obtain_missing().await {
                 Ok(()) => return Ok(()),
@@ -117,8 +118,7 @@ impl Certificates {
                 error = format!("{error:#}"),
                 "requesting a certificate failed, retrying"
             );
-            tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(RETRY_DELAYS.end);
+            backoff.sleep().await;
         }
     }
 
@@ -149,19 +149,18 @@ impl Certificates {
 
     /// Renews certificates until shutdown.
     pub(crate) async fn keep(self, shutdown: Shutdown) -> Result<()> {
-        let mut delay = RETRY_DELAYS.start;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             let Some(renewed) = shutdown.guard(self.renew()).await else { return Ok(()) };
             let wait = match renewed {
                 Ok(next) => {
-                    delay = RETRY_DELAYS.start;
+                    backoff.reset();
                     let left = Duration::try_from(next.duration_since(Timestamp::now()));
                     left.unwrap_or_default().clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL)
                 }
                 Err(error) => {
                     tracing::warn!(error = format!("{error:#}"), "certificate renewal failed");
-                    delay = (delay * 2).min(RETRY_DELAYS.end);
-                    delay
+                    backoff.next_delay()
                 }
             };
             if shutdown.guard(tokio::time::sleep(wait)).await.is_none() {

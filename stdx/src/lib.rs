@@ -16,6 +16,7 @@ pub mod simulated;
 pub mod task;
 pub mod telemetry;
 pub mod tls;
+pub mod wait;
 
 pub use shutdown::Shutdown;
 

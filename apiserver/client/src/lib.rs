@@ -25,8 +25,6 @@ pub mod self_fencing;
 mod testing;
 pub mod toleration;
 mod transport;
-#[cfg(test)]
-mod wait;
 pub mod watch;
 
 pub use client::Client;

@@ -348,7 +348,7 @@ impl Server {
         let address = ("127.0.0.1", url.port().expect("our own URL"));
         let bind = || async { TcpListener::bind(address).await.ok() };
         let limit = std::time::Duration::from_secs(5);
-        let listener = crate::wait::until(limit, bind).await.expect("the port is free");
+        let listener = stdx::wait::poll(limit, bind).await.expect("the port is free");
         meanwhile();
         Self::on(cluster, listener)
     }

@@ -127,15 +127,11 @@ impl Rig {
 
     /// Repeats a GET until the response is as expected.
     async fn until(&self, what: &str, wanted: impl Fn(u16, &Value) -> bool) -> Value {
-        let limit = tokio::time::Instant::now() + Duration::from_secs(10);
-        loop {
+        stdx::wait::until_some(&format!("{what} has the expected response"), || async {
             let (code, response) = self.admin(what, None).await;
-            if wanted(code, &response) {
-                return response;
-            }
-            assert!(tokio::time::Instant::now() < limit, "{what}: {code} {response}");
-            tokio::task::yield_now().await;
-        }
+            wanted(code, &response).then_some(response)
+        })
+        .await
     }
 }
 

@@ -24,7 +24,7 @@ const MEMORY: u64 = 1 << 20;
 /// Additional bytes that it may allocate for each byte of input.
 const MEMORY_PER_BYTE: u64 = 256;
 /// Timeout for one input in a long run. Short runs have none.
-const LONGEST: Duration = Duration::from_secs(10);
+const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Environment variable with the name of the only target to run.
 const TARGET: &str = "FUZZ_TARGET";
@@ -157,7 +157,7 @@ fn seed(name: &str) -> u64 {
 }
 
 /// Current input and its start time. A watchdog thread aborts the process if an input exceeds
-/// [`LONGEST`].
+/// [`INPUT_TIMEOUT`].
 #[derive(Clone, Default)]
 struct Current(Arc<Mutex<Option<Trial>>>);
 
@@ -170,9 +170,9 @@ impl Current {
         let watched = current.clone();
         thread::spawn(move || {
             loop {
-                thread::park_timeout(LONGEST / 10);
+                thread::park_timeout(INPUT_TIMEOUT / 10);
                 if let Some((input, since)) = watched.get()
-                    && since.elapsed() > LONGEST
+                    && since.elapsed() > INPUT_TIMEOUT
                 {
                     say(&format!("{name} does not end: {}", hex::encode(input)));
                     std::process::exit(1);

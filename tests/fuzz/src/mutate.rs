@@ -5,7 +5,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 /// Number of accepted inputs that are kept for further mutation.
 const KEPT: usize = 64;
 /// Maximum input size in bytes.
-const LONGEST: usize = 1 << 16;
+const MAX_INPUT_BYTES: usize = 1 << 16;
 /// Maximum number of mutations of one input.
 const CHANGES: usize = 4;
 /// Bytes with a meaning in many formats: terminators, signs, quotes, brackets, lengths.
@@ -63,7 +63,7 @@ impl Mutator {
         for _ in 0..=self.below(CHANGES) {
             self.change(&mut input);
         }
-        input.truncate(LONGEST);
+        input.truncate(MAX_INPUT_BYTES);
         input
     }
 

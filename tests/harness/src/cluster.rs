@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::Kubectl;
-use crate::wait::POLL_INTERVAL;
+use crate::POLL_INTERVAL;
 
 /// Number in the name of the next data directory of this process.
 static NEXT: AtomicU32 = AtomicU32::new(0);

@@ -16,7 +16,6 @@ pub mod registry;
 mod shared_cluster;
 pub mod site;
 pub mod store;
-mod wait;
 pub mod workload;
 
 pub use cluster::{Cluster, Options, binary};
@@ -24,7 +23,7 @@ pub use kubectl::{Kubectl, Output};
 pub use load::{Writer, Writes};
 pub use memory::{MemoryLimit, resident};
 pub use shared_cluster::{ClusterRef, SharedCluster};
-pub use wait::{POLL_INTERVAL, WAIT_TIMEOUT, until, until_some};
+pub use stdx::wait::{POLL_INTERVAL, WAIT_TIMEOUT, until, until_some};
 
 /// Path of a file of the repository, such as `examples/web.yaml`.
 pub fn repository_file(name: &str) -> std::path::PathBuf {

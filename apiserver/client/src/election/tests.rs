@@ -4,9 +4,9 @@ use super::*;
 use crate::{
     Transport,
     testing::{Cluster, Local},
-    wait::holds,
 };
 use serde_json::{Value, json};
+use stdx::wait::holds;
 use tokio::sync::watch;
 
 const PATH: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/worker";

@@ -4,10 +4,10 @@ use super::*;
 use crate::{
     Config, Transport,
     testing::{Cluster, Local, Server, config_map, config_map_path},
-    wait::holds,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
 use std::time::Duration;
+use stdx::wait::holds;
 
 /// Timeout of every wait.
 const TIMEOUT: Duration = Duration::from_secs(10);

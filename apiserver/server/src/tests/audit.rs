@@ -34,14 +34,8 @@ fn events(path: &Path) -> Vec<Value> {
 
 /// Waits until the log file has an event.
 async fn until(path: &Path, wanted: impl Fn(&Value) -> bool) -> Value {
-    let end = tokio::time::Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(event) = events(path).into_iter().find(|event| wanted(event)) {
-            return event;
-        }
-        assert!(tokio::time::Instant::now() < end, "{:?}", events(path));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let find = || async { events(path).into_iter().find(|event| wanted(event)) };
+    stdx::wait::until_some("the audit log has the event", find).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

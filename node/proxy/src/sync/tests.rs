@@ -71,15 +71,11 @@ fn slice(revision: u32, address: &str) -> Value {
 
 /// Waits until this backend serves the Service; `None` waits until connections are rejected.
 async fn wait_for_backend(backend: Option<&str>) {
-    for _ in 0..1000 {
+    stdx::wait::until(&format!("{backend:?} serves the Service"), || async {
         let response = tokio::task::spawn_blocking(|| request("10.96.0.10:80")).await.unwrap();
-        match response {
-            Ok((name, _)) if backend == Some(name.as_str()) => return,
-            Err(_) if backend.is_none() => return,
-            _ => tokio::time::sleep(Duration::from_millis(5)).await,
-        }
-    }
-    panic!("the Service is never served by {backend:?}");
+        response.ok().map(|(name, _)| name).as_deref() == backend
+    })
+    .await;
 }
 
 #[test]

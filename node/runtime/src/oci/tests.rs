@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::wait::until_some;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -94,7 +95,7 @@ impl Node {
     }
 
     async fn exit(&self, id: &str) -> Exit {
-        until(|| async {
+        until_some("the container has exited", || async {
             match self.runtime.inspect_container(id).await.unwrap().state {
                 ContainerState::Exited(exit) => Some(exit),
                 _ => None,
@@ -119,19 +120,6 @@ impl Node {
         assert!(!tree.exists(&self.config.cgroup_parent), "leftover cgroups");
         std::fs::remove_dir_all(&self.dir).unwrap();
     }
-}
-
-/// Polls until a condition returns a value.
-async fn until<T, F: Future<Output = Option<T>>>(check: impl Fn() -> F) -> T {
-    let polled = async {
-        loop {
-            if let Some(value) = check().await {
-                return value;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, polled).await.expect("condition not met before the timeout")
 }
 
 fn command(words: &[&str]) -> Exec {
@@ -175,7 +163,8 @@ async fn a_restarted_agent_restores_running_containers() {
     let sandbox = node.sandbox().await;
     let script = "trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.05; done";
     let id = node.start(&sandbox, node.shell(script)).await;
-    until(|| async { node.log().contains("stdout F up").then_some(()) }).await;
+    until_some("the container logs", || async { node.log().contains("stdout F up").then_some(()) })
+        .await;
 
     let again = open("oci", node.config.clone()).unwrap();
     let found = again.inspect_container(&id).await.unwrap();
@@ -217,7 +206,7 @@ async fn containers_with_a_shared_process_namespace_see_each_other() {
     let sandbox = node.runtime.run_pod_sandbox(config).await.unwrap();
     let first = node.start(&sandbox, node.shell("while :; do sleep 7777; done")).await;
     let second = node.start(&sandbox, node.shell("while :; do sleep 8888; done")).await;
-    let listed = until(|| async {
+    let listed = until_some("the container is listed", || async {
         let session = node.runtime.exec(&second, command(&["ps"])).await.unwrap();
         let (text, _) = output(session).await;
         (text.contains("sleep 7777") && text.contains("sleep 8888")).then_some(text)
@@ -321,8 +310,10 @@ async fn port_forward_reaches_a_server_on_the_loopback_interface() {
     // Also shows that the loopback interface of the sandbox is up.
     let config = ContainerConfig { command: Vec::new(), ..node.shell("") };
     let id = node.start(&sandbox, config).await;
-    let mut stream =
-        until(|| async { node.runtime.port_forward(&sandbox.id, 8080).await.ok() }).await;
+    let mut stream = until_some("the port is forwarded", || async {
+        node.runtime.port_forward(&sandbox.id, 8080).await.ok()
+    })
+    .await;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
@@ -375,7 +366,10 @@ async fn containers_get_the_open_files_limit_from_before_it_was_raised() {
     assert_eq!(getrlimit(Resource::RLIMIT_NOFILE).unwrap(), (hard, hard));
     let sandbox = node.sandbox().await;
     let id = node.start(&sandbox, node.shell("ulimit -Sn; while :; do sleep 1; done")).await;
-    until(|| async { node.log().contains("stdout F 1000").then_some(()) }).await;
+    until_some("the container logs", || async {
+        node.log().contains("stdout F 1000").then_some(())
+    })
+    .await;
     // The soft limit of an exec is not predictable: `runc exec` 1.1 sets it before or after its Go
     // runtime raises it in the new process.
     let exec = command(&["sh", "-c", "ulimit -Hn"]);

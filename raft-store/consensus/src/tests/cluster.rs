@@ -18,26 +18,14 @@ use stdx::{
     Shutdown,
     pki::{Authority, CertSpec, write_public, write_secret},
 };
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
-};
+use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
     Config, Entry, Error, Faults, Handle, Initial, LeaderService, Member, Payload, PeerTls,
     StateMachine, member_id, start,
 };
 
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Polls until a condition is true.
-pub(crate) async fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let end = Instant::now() + WAIT_TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < end, "waited too long until {what}");
-        sleep(Duration::from_millis(2)).await;
-    }
-}
+pub(crate) use stdx::wait::{WAIT_TIMEOUT, wait_until};
 
 /// State machine that lists all proposals. Its disk has what was flushed.
 #[derive(Default)]

@@ -11,31 +11,12 @@ use std::{
 use bytes::Bytes;
 use proto::etcdserverpb::{AlarmMember, AlarmType, PutRequest, RangeRequest};
 use stdx::Shutdown;
-use tokio::{
-    net::TcpListener,
-    time::{Instant, sleep},
-};
+use tokio::net::TcpListener;
 use tonic::{Code, transport::Channel};
 
 use crate::{Config, Error, Handle, Initial, hash, metrics, serve_on, start};
 
-/// After this, a test fails instead of waiting on.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-/// Polls until a condition holds.
-pub(super) async fn wait_until(condition: &str, holds: impl Fn() -> bool) {
-    wait_until_async(condition, async || holds()).await;
-}
-
-/// Polls until a condition holds whose check is a request.
-pub(super) async fn wait_until_async(condition: &str, holds: impl AsyncFn() -> bool) {
-    let end = Instant::now() + WAIT_TIMEOUT;
-    while !holds().await {
-        assert!(Instant::now() < end, "timed out waiting until {condition}");
-        sleep(POLL_INTERVAL).await;
-    }
-}
+pub(super) use stdx::wait::{until, wait_until};
 
 /// Whether the client may retry a request after this error.
 pub(super) fn is_retryable(error: &Error) -> bool {

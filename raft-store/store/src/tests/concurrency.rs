@@ -13,7 +13,7 @@ use proto::{
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use super::cluster::{Cluster, keys, wait_until_async};
+use super::cluster::{Cluster, keys, until};
 
 const FIRST: i64 = 0x11;
 const SECOND: i64 = 0x22;
@@ -44,7 +44,7 @@ async fn queue_up(cluster: &Cluster, channel: &Channel) -> JoinHandle<LockRespon
 
 async fn wait_for_queue(cluster: &Cluster, length: usize) {
     let has_length = async || keys(cluster.handle(0)).await.len() == length;
-    wait_until_async("the queue has the length", has_length).await;
+    until("the queue has the length", has_length).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,9 +10,7 @@ use std::{
 
 use tokio::task::JoinHandle;
 
-use super::cluster::{
-    Cluster, free_port, hash_kv, is_retryable, keys, put_key, wait_until, wait_until_async,
-};
+use super::cluster::{Cluster, free_port, hash_kv, is_retryable, keys, put_key, until, wait_until};
 use crate::{Error, Handle, Role};
 
 /// Writes until told to stop; the task returns the number of acknowledged writes.
@@ -38,7 +36,7 @@ async fn wait_for_vote(handle: &Handle) {
 
 /// Waits until all members have published their names.
 async fn wait_for_names(handle: &Handle) {
-    wait_until_async("all members have names", async || {
+    until("all members have names", async || {
         let members = handle.member_list(false).await.unwrap();
         members.iter().all(|member| !member.name.is_empty())
     })
@@ -158,7 +156,7 @@ async fn strict_reconfig_check_keeps_a_majority_of_started_members() {
     wait_for_vote(cluster.handle(second)).await;
     wait_for_names(&handle).await;
     let id = cluster.handle(second).id();
-    wait_until_async("the members have been connected long enough", async || {
+    until("the members have been connected long enough", async || {
         match handle.member_remove(id).await {
             Err(error) => {
                 assert_eq!(error, Error::Unhealthy);

@@ -103,14 +103,14 @@ mod tests {
     /// Variable that marks the child process with the slow clock.
     const CHILD: &str = "TRIREME_FAULTS_CHILD";
     /// Time for which the child reads its clock.
-    const LOOKING: Duration = Duration::from_millis(100);
+    const MEASURED_TIME: Duration = Duration::from_millis(100);
 
     #[tokio::test]
     async fn slow_clock_never_goes_back() -> Result<()> {
         if std::env::var_os(CHILD).is_some() {
             let began = Instant::now();
             let mut last = began;
-            while last - began < LOOKING {
+            while last - began < MEASURED_TIME {
                 let now = Instant::now();
                 assert!(now >= last, "the clock went back by {:?}", last - now);
                 last = now;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::{Child, Command};
 
-use crate::wait::until_some;
+use crate::until_some;
 
 /// Script that runs as process 1 of a machine.
 const SCRIPT: &str = include_str!("machine.sh");

@@ -13,11 +13,11 @@ use crate::evidence::Evidence;
 
 /// Time for the search for such an order. It is real time. A longer search is reported as a
 /// violation, because it proves nothing.
-const SEARCH: Duration = Duration::from_secs(60);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<String> {
     let mut violations = Vec::new();
-    match check(&settled(&evidence.operations), SEARCH) {
+    match check(&settled(&evidence.operations), SEARCH_TIMEOUT) {
         Verdict::Linearizable => {}
         Verdict::Violation(why) => violations.push(why),
         Verdict::Unknown => violations.push("the search for an order took too long".to_owned()),

@@ -28,7 +28,7 @@ async fn pair(net: &Net) -> (Box<dyn Io>, Stream) {
     (near.unwrap(), far.unwrap().0)
 }
 
-const SOON: Duration = Duration::from_millis(100);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[tokio::test(start_paused = true)]
 async fn bytes_arrive_in_order_with_latency() {
@@ -55,7 +55,7 @@ async fn a_cut_link_delays_one_direction_until_it_is_restored() {
     near.write_all(b"x").await.unwrap();
     far.write_all(b"y").await.unwrap();
     assert_eq!(near.read_u8().await.unwrap(), b'y');
-    assert!(timeout(SOON, far.read_u8()).await.is_err());
+    assert!(timeout(SHORT_TIMEOUT, far.read_u8()).await.is_err());
     net.mend(0, 1);
     assert_eq!(far.read_u8().await.unwrap(), b'x');
 }
@@ -73,8 +73,8 @@ async fn a_killed_process_resets_connections_and_a_host_without_power_does_not()
     let (mut near, far) = pair(&net).await;
     net.power_off(1);
     drop(far);
-    assert!(timeout(SOON, near.read_u8()).await.is_err());
-    assert!(timeout(SOON, net.of(0).connect("m1", port(1))).await.is_err());
+    assert!(timeout(SHORT_TIMEOUT, near.read_u8()).await.is_err());
+    assert!(timeout(SHORT_TIMEOUT, net.of(0).connect("m1", port(1))).await.is_err());
     net.power_on(1);
     assert!(near.read_u8().await.is_err(), "the host does not know the connection");
 }

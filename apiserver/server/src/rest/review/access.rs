@@ -167,9 +167,9 @@ fn ignored_selectors(review: &Value) -> Vec<String> {
 }
 
 fn check_subject(review: &Value, errors: &mut Vec<FieldError>) {
-    let nobody = fields::text(review, "/spec/user").is_empty()
+    let lacks_subject = fields::text(review, "/spec/user").is_empty()
         && fields::list(review, "/spec/groups").is_empty();
-    if nobody {
+    if lacks_subject {
         let text = "at least one of user or group must be specified";
         errors.push(FieldError::invalid("spec.user", "", text));
     }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lost_the_replicas_to_a_scale_keeps_the_rest() {
+    fn a_manager_that_loses_replicas_to_a_scale_keeps_its_other_fields() {
         let object = json!({"metadata": {"managedFields": [
             entry("one", "Apply", "apps/v1", json!({"f:replicas": {}, "f:paused": {}}))]}});
         let mut hpa = entry("hpa", "Apply", "autoscaling/v1", json!({"f:replicas": {}}));

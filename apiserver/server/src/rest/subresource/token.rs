@@ -20,7 +20,7 @@ const DEFAULT: i64 = 3600;
 /// Minimum lifetime in seconds.
 const SHORTEST: i64 = 600;
 /// Maximum lifetime in seconds.
-const LONGEST: i64 = 1 << 32;
+const MAX_LIFETIME_SECONDS: i64 = 1 << 32;
 
 pub(super) async fn request(call: &Call) -> Result<Answer, Status> {
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
@@ -111,7 +111,7 @@ fn check_name(call: &Call, request: &Value) -> Result<(), Status> {
 fn check_spec(request: &Value) -> Result<(), Status> {
     let seconds = fields::integer(request, "/spec/expirationSeconds").unwrap_or(DEFAULT);
     let text = match seconds {
-        SHORTEST..=LONGEST => return Ok(()),
+        SHORTEST..=MAX_LIFETIME_SECONDS => return Ok(()),
         ..SHORTEST => "may not specify a duration less than 10 minutes",
         _ => "may not specify a duration larger than 2^32 seconds",
     };

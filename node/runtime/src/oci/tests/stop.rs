@@ -23,7 +23,7 @@ async fn a_container_whose_shim_died_is_killed_before_its_exit_is_reported() {
     let program = PathBuf::from(format!("/proc/{pid}/exe"));
     assert!(program.read_link().is_ok());
     kill_shim(&id);
-    until(|| async {
+    until_some("the container has started", || async {
         let state = node.runtime.inspect_container(&id).await.unwrap().state;
         (state == ContainerState::Unknown).then_some(())
     })
@@ -45,7 +45,10 @@ async fn a_real_time_signal_can_be_the_stop_signal() {
         let config =
             ContainerConfig { stop_signal, log_path: Some(log.clone()), ..node.shell(script) };
         let id = node.start(&sandbox, config).await;
-        until(|| async { std::fs::read_to_string(&log).ok()?.contains("up").then_some(()) }).await;
+        until_some("the container has started", || async {
+            std::fs::read_to_string(&log).ok()?.contains("up").then_some(())
+        })
+        .await;
         node.runtime.stop_container(&id, None, TIMEOUT).await.unwrap();
         assert_eq!(node.exit(&id).await.code, 7, "{name}");
     }
