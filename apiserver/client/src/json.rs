@@ -23,7 +23,10 @@ use k8s_openapi::{
         policy::v1::PodDisruptionBudget,
         rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding},
         scheduling::v1::PriorityClass,
-        storage::v1::{CSIDriver, CSINode, StorageClass, VolumeAttachment, VolumeAttributesClass},
+        storage::v1::{
+            CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment,
+            VolumeAttributesClass,
+        },
     },
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
@@ -58,6 +61,7 @@ macro_rules! types_with_json {
 types_with_json![
     CSIDriver,
     CSINode,
+    CSIStorageCapacity,
     CertificateSigningRequest,
     ClusterRole,
     ClusterRoleBinding,
