@@ -67,7 +67,9 @@ impl Rule {
         self.resources.iter().any(|own| {
             own == ALL
                 || match own.split_once('/') {
-                    None => subresource.is_empty() && own == resource,
+                    // An access review may ask for the resource `pods/status`.
+                    _ if subresource.is_empty() => own == resource,
+                    None => false,
                     Some((ALL, sub)) => sub == subresource,
                     Some((res, sub)) => res == resource && sub == subresource,
                 }
@@ -157,6 +159,16 @@ fn covers_url(url: &str, path: &str) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_subresource_may_be_written_as_part_of_the_resource() {
+        let rule = |resource: &str| Rule { resources: vec![resource.into()], ..Rule::default() };
+        assert!(rule("pods/status").allows_resource("pods/status", ""));
+        assert!(!rule("pods").allows_resource("pods/status", ""));
+        for other in ["pods/status", "pods/", "*/"] {
+            assert!(!rule(other).allows_resource("pods", ""), "{other}");
+        }
+    }
 
     #[test]
     fn rules_distinguish_resources_and_subresources() {
