@@ -33,7 +33,7 @@ pub(crate) fn expand(args: Vec<OsString>) -> Result<Vec<OsString>> {
 }
 
 fn read(path: &Path) -> Result<Vec<OsString>> {
-    let text = std::fs::read_to_string(path)
+    let text = stdx::file::read_text(path)
         .with_context(|| format!("reading config file {}", path.display()))?;
     parse(&text).with_context(|| format!("config file {}", path.display()))
 }

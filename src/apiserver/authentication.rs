@@ -141,7 +141,7 @@ impl OidcFlags {
             prefix => prefix.to_owned(),
         };
         let authority = self.oidc_ca_file.as_ref().map(|path| {
-            std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
+            stdx::file::read_text(path).with_context(|| format!("reading {}", path.display()))
         });
         let groups = self.oidc_groups_claim.clone().map(|claim| Mapping {
             claim,

@@ -30,7 +30,7 @@ pub(crate) fn state() -> PathBuf {
 /// Name of this machine in its cluster.
 pub(crate) fn own_name() -> Result<String> {
     for name in ["server.yaml", "node.yaml"] {
-        let Ok(text) = std::fs::read_to_string(config(name)) else { continue };
+        let Ok(text) = stdx::file::read_text(config(name)) else { continue };
         let flags: Value = serde_yaml_ng::from_str(&text).with_context(|| name.to_owned())?;
         if let Some(name) = flags["name"].as_str() {
             return Ok(name.to_owned());

@@ -24,7 +24,7 @@ pub(crate) async fn replace(file: PathBuf, skip_hash_check: bool) -> Result<()> 
     }
     let path = files::config("server.yaml");
     let text =
-        std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        stdx::file::read_text(&path).with_context(|| format!("reading {}", path.display()))?;
     let flags: Value =
         serde_yaml_ng::from_str(&text).with_context(|| path.display().to_string())?;
     let name = files::own_name()?;

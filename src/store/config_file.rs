@@ -24,7 +24,7 @@ const DURATIONS: &[&str] = &[
 
 /// Reads a file and converts it to flags.
 pub(super) fn read(path: &Path) -> Result<Vec<String>> {
-    let text = std::fs::read_to_string(path)
+    let text = stdx::file::read_text(path)
         .with_context(|| format!("reading config file {}", path.display()))?;
     flags(&text).with_context(|| format!("config file {}", path.display()))
 }

@@ -1,5 +1,5 @@
-//! Atomic replacement of files: readers see the old or the new content, even with concurrent writers. The last writer
-//! to finish wins.
+//! Text files in the encodings of common editors, and atomic replacement of files: readers see the old or the new
+//! content, even with concurrent writers. The last writer to finish wins.
 
 use std::{
     fs::{self, Permissions},
@@ -10,6 +10,22 @@ use std::{
 
 /// Extension of temporary files that are renamed when complete.
 const TEMPORARY_EXTENSION: &str = "new";
+
+/// Reads a file that a user wrote: UTF-8, or UTF-16 with a byte order mark, as PowerShell saves it. The mark is removed.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
+        (pairs, []) => {
+            char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
+        }
+        _ => None,
+    };
+    let text = match fs::read(path)?.as_slice() {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
+    };
+    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "not text in UTF-8 or UTF-16"))
+}
 
 /// Replaces a file atomically and durably (fsync before rename); creates its directory if missing.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
@@ -54,6 +70,21 @@ fn write(path: &Path, bytes: &[u8], mode: u32, sync: bool) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_is_read_in_utf8_and_utf16() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let read = |bytes: &[u8]| fs::write(&file, bytes).and_then(|()| read_text(&file));
+        let marked = "\u{feff}name: é";
+        let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect();
+        let encoded: [Vec<u8>; 4] =
+            ["name: é".into(), marked.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)];
+        for bytes in encoded {
+            assert_eq!(read(&bytes).expect("text"), "name: é");
+        }
+        let error = read(b"\xff\xfea").expect_err("half a character");
+        assert_eq!(error.to_string(), "not text in UTF-8 or UTF-16");
+    }
 
     #[test]
     fn concurrent_writers_of_a_file_all_succeed_and_leave_one_whole_file() {

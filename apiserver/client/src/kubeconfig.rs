@@ -94,7 +94,7 @@ struct Context {
 }
 
 pub fn load(path: &Path) -> Result<Config, Error> {
-    let text = std::fs::read_to_string(path)
+    let text = stdx::file::read_text(path)
         .map_err(|source| Error::File { path: path.display().to_string(), source })?;
     let folder = path.parent().unwrap_or(Path::new(""));
     read(&text, folder).map_err(|error| match error {
@@ -105,7 +105,7 @@ pub fn load(path: &Path) -> Result<Config, Error> {
 
 /// Paths of the kubeconfig and of all certificates and keys that it names.
 pub(crate) fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
-    let text = std::fs::read_to_string(path)
+    let text = stdx::file::read_text(path)
         .map_err(|source| Error::File { path: path.display().to_string(), source })?;
     let file = parse(&text)?;
     let folder = path.parent().unwrap_or(Path::new(""));

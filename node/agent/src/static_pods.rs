@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::labels;
 use crate::pod::spec;
 use crate::pod::workers::PodWorkers;
+use api::codec::{self, ContentType};
 use client::{DeleteOptions, Informer};
 use k8s_openapi::api::core::v1::{Node, Pod, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -163,14 +164,22 @@ fn read(node: &str, path: &Path) -> Result<Pod> {
         let text = format!("{} has more than {MAX_MANIFEST_BYTES} bytes", path.display());
         return Err(Error::Config(text));
     }
-    let text = std::fs::read_to_string(path).map_err(Error::io("read", path))?;
+    let text = stdx::file::read_text(path).map_err(Error::io("read", path))?;
     parse(node, &text)
+}
+
+/// Decodes a manifest as the API server does, where `0644` is octal and `yes` is true. One that is invalid by these
+/// rules is read as YAML 1.2, where any scalar can be a text, as in `command: [sleep, 60]`.
+fn decode(text: &str) -> Result<Pod> {
+    let parsed = codec::parse(text.as_bytes(), ContentType::Yaml).ok();
+    let pod = parsed.and_then(|(value, _)| serde_json::from_value(value).ok());
+    pod.map_or_else(|| serde_yaml_ng::from_str(text), Ok)
+        .map_err(|error| Error::Config(format!("not a Pod: {error}")))
 }
 
 /// Parses a manifest, and adds what a static Pod of the node has besides.
 fn parse(node: &str, text: &str) -> Result<Pod> {
-    let mut pod: Pod = serde_yaml_ng::from_str(text)
-        .map_err(|error| Error::Config(format!("not a Pod: {error}")))?;
+    let mut pod = decode(text)?;
     let Some(spec) = &mut pod.spec else {
         return Err(Error::Config("not a Pod: it has no spec".into()));
     };
@@ -201,6 +210,16 @@ fn parse(node: &str, text: &str) -> Result<Pod> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn manifests_may_have_octal_modes_and_unquoted_arguments() {
+        let spec = |text: &str| serde_json::to_value(decode(text).unwrap().spec).unwrap();
+        let octal = spec("spec: {hostPID: yes, volumes: [{downwardAPI: {defaultMode: 0644}}]}");
+        assert_eq!(octal["hostPID"], true);
+        assert_eq!(octal["volumes"][0]["downwardAPI"]["defaultMode"], 0o644);
+        let unquoted = spec("spec: {containers: [{command: [sleep, 60]}]}");
+        assert_eq!(unquoted["containers"][0]["command"][1], "60");
+    }
 
     #[test]
     fn a_manifest_becomes_a_pod_of_the_node_with_its_hash_as_uid() {

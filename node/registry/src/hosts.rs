@@ -138,7 +138,7 @@ fn without_colon(registry: &str) -> String {
 
 fn from_dir(dir: &Path, registry: &str) -> Result<Vec<Endpoint>> {
     let file = dir.join("hosts.toml");
-    match std::fs::read_to_string(&file) {
+    match stdx::file::read_text(&file) {
         Ok(text) => parse(&text, registry, dir)
             .map_err(|reason| Error::Config(format!("{}: {reason}", file.display()))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {

@@ -69,7 +69,7 @@ fn replace_imports(
             continue;
         }
         for file in files(&directory.join(target)).map_err(bad)? {
-            let text = std::fs::read_to_string(&file);
+            let text = stdx::file::read_text(&file);
             let text = text.map_err(|error| bad(format!("import {}: {error}", file.display())))?;
             let inner = tokens::lines(&text);
             let inner = inner.map_err(|error| bad(format!("{}: {error}", file.display())))?;

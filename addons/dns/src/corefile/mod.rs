@@ -110,7 +110,7 @@ impl Directive {
 
 /// Loads and parses a Corefile.
 pub(crate) fn load(path: &Path) -> Result<Vec<Block>, Error> {
-    let text = std::fs::read_to_string(path)
+    let text = stdx::file::read_text(path)
         .map_err(|source| Error::File { path: path.display().to_string(), source })?;
     parse(&text, path.parent().unwrap_or(Path::new("")))
         .map_err(|error| Error::Corefile { path: path.display().to_string(), error })

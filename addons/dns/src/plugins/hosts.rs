@@ -142,7 +142,7 @@ impl Hosts {
         let modified_at =
             std::fs::metadata(&self.settings.file).and_then(|meta| meta.modified()).ok();
         if cached.checked_at.is_none() || modified_at != cached.modified_at {
-            let text = std::fs::read_to_string(&self.settings.file).unwrap_or_default();
+            let text = stdx::file::read_text(&self.settings.file).unwrap_or_default();
             let all = self.settings.inline.iter().cloned().chain(lines(&text));
             let mut table = Table::default();
             for (address, name) in all {

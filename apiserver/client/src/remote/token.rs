@@ -33,7 +33,7 @@ impl Token {
         {
             return Ok(Some(value.clone()));
         }
-        match std::fs::read_to_string(path) {
+        match stdx::file::read_text(path) {
             Ok(text) => {
                 let value = header(text.trim())?;
                 *read = Some((Instant::now(), value.clone()));

@@ -34,7 +34,7 @@ impl Policies {
     /// Reads a policy file. Blank lines and lines that begin with `#` are skipped.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let failed = |why: String| Error::File { path: path.display().to_string(), why };
-        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        let text = stdx::file::read_text(path).map_err(|error| failed(error.to_string()))?;
         let lines = text.lines().enumerate();
         let lines =
             lines.filter(|(_, line)| !line.trim().is_empty() && !line.trim().starts_with('#'));

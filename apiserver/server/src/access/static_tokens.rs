@@ -16,7 +16,7 @@ impl StaticTokens {
     /// Reads the token file.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let bad = |why: String| Error::TokenFile { path: path.display().to_string(), why };
-        let text = std::fs::read_to_string(path).map_err(|error| bad(error.to_string()))?;
+        let text = stdx::file::read_text(path).map_err(|error| bad(error.to_string()))?;
         let mut users = HashMap::new();
         for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
             let cells = cells(line);

@@ -106,7 +106,7 @@ impl CredentialProviders {
                 return Err(Error::Config(text.into()));
             }
         };
-        let text = std::fs::read_to_string(file).map_err(Error::io("read", file))?;
+        let text = stdx::file::read_text(file).map_err(Error::io("read", file))?;
         let invalid = |reason: String| Error::Config(format!("{}: {reason}", file.display()));
         let parsed: ProviderConfig =
             serde_yaml_ng::from_str(&text).map_err(|error| invalid(error.to_string()))?;
