@@ -58,12 +58,8 @@ struct Outcome {
 
 /// Runs the benchmark and prints its figures.
 pub(crate) async fn run() -> Result<()> {
-    let ours = Rival { name: "trireme", program: harness::binary(), command: &["store"] };
-    let theirs = store::tools().ok().map(|tools| Rival {
-        name: "etcd",
-        program: tools.join("etcd"),
-        command: &[],
-    });
+    let ours = Rival::trireme();
+    let theirs = store::tools().ok().map(|tools| Rival::etcd(&tools));
     if theirs.is_none() {
         println!("no etcd to compare with: run shared/oracles/build.sh etcd");
     }
@@ -139,7 +135,7 @@ async fn members(rival: &Rival, load: Load, root: &Path) -> Result<Outcome> {
     let group = Group::start(rival, root).await?;
     let is_over = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = group
-        .endpoints
+        .endpoints()
         .split(',')
         .map(|url| tokio::spawn(write(url.to_owned(), is_over.clone())))
         .collect();
@@ -162,7 +158,6 @@ async fn members(rival: &Rival, load: Load, root: &Path) -> Result<Outcome> {
         last = last.max(writes.last().map_or(0, |(_, term)| *term));
     }
     outcome.elections = last.saturating_sub(first);
-    group.stop().await?;
     Ok(outcome)
 }
 

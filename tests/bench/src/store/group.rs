@@ -15,7 +15,21 @@ const ELECTION_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Rival {
     /// Name in the table.
     pub(crate) name: &'static str,
-    pub(crate) program: Program,
+    program: Program,
+}
+
+impl Rival {
+    pub(crate) fn trireme() -> Self {
+        Self {
+            name: "trireme",
+            program: Program { path: harness::binary(), arguments: vec!["store".into()] },
+        }
+    }
+
+    /// The etcd in a directory of programs.
+    pub(crate) fn etcd(tools: &Path) -> Self {
+        Self { name: "etcd", program: Program { path: tools.join("etcd"), arguments: Vec::new() } }
+    }
 }
 
 /// Three running members; dropping them kills their processes and removes their data.

@@ -5,11 +5,10 @@
 //! Members and load generator share the processors of this machine, so every figure includes the load generator's CPU
 //! time.
 
-mod group;
+pub(crate) mod group;
 mod stream;
 
 use anyhow::{Context, Result, bail};
-use harness::store::Program;
 use nix::sys::resource::{UsageWho, getrusage};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -142,14 +141,7 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
     println!(
         "-- {what}: fsync of 4 KiB p50 {median:.2} ms, p99 {worst:.2} ms (on a quiet machine)"
     );
-    let ours = Rival {
-        name: "trireme",
-        program: Program { path: harness::binary(), arguments: vec!["store".into()] },
-    };
-    let theirs = Rival {
-        name: "etcd",
-        program: Program { path: tools.join("etcd"), arguments: Vec::new() },
-    };
+    let (ours, theirs) = (Rival::trireme(), Rival::etcd(tools));
     let mut all: BTreeMap<(usize, &str), Vec<Figures>> = BTreeMap::new();
     let mut memory: BTreeMap<&str, u64> = BTreeMap::new();
     for round in 0..ROUNDS {
