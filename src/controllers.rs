@@ -8,7 +8,7 @@ use std::time::Duration;
 use stdx::Shutdown;
 use stdx::reload::Reload;
 
-use crate::server::ElectedFlags;
+use crate::elected_flags::ElectedFlags;
 
 /// Interval at which the files of the certificate authorities are checked.
 const AUTHORITY_CHECK_INTERVAL: Duration = Duration::from_secs(2);

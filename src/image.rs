@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::{dev, node, terminal};
+use crate::{dev, machine::files, terminal};
 
 /// Pull, import, list, remove and export container images of a node.
 #[derive(Debug, clap::Args)]
@@ -273,7 +273,7 @@ impl NodeSelection {
     /// Opens the image stores of the selected nodes. Running agents notice changes; containers are not affected.
     fn nodes(&self) -> Result<Vec<Node>> {
         let Some(dir) = self.data_dir.as_ref().filter(|_| self.root_dir.is_none()) else {
-            let root = self.root_dir.clone().unwrap_or_else(|| node::ROOT_DIR.into());
+            let root = self.root_dir.clone().unwrap_or_else(|| files::NODE_DIR.into());
             if !root.is_dir() {
                 bail!(
                     "no node in {}: set --root-dir, or --data-dir of a dev cluster",

@@ -1,6 +1,7 @@
 //! `trireme`: a single binary with every component as a subcommand.
 
 mod apiserver;
+mod bootstrap_token;
 mod certs;
 mod cli;
 mod completion;
@@ -9,6 +10,7 @@ mod controllers;
 mod dev;
 mod dns;
 mod doctor;
+mod elected_flags;
 mod env;
 mod host;
 mod image;

@@ -16,12 +16,14 @@ use tokio::task::JoinHandle;
 
 use self::certificates::Certificates;
 use crate::store::duration;
-use crate::{dev, image, machine::address};
+use crate::{
+    dev, image,
+    machine::{
+        address,
+        files::{NODE_DIR, RUN_DIR},
+    },
+};
 
-/// Default directory of images, containers, volumes and logs.
-pub(crate) const ROOT_DIR: &str = "/var/lib/trireme/node";
-/// Default directory for state that does not survive a reboot.
-pub(crate) const RUN_DIR: &str = "/run/trireme";
 /// Default parent cgroup.
 pub(crate) const CGROUP: &str = "/trireme";
 
@@ -38,7 +40,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = dev::layout::AGENT_PORT)]
     port: u16,
     /// Directory of images, containers, volumes and logs.
-    #[arg(long, default_value = ROOT_DIR, value_name = "DIR")]
+    #[arg(long, default_value = NODE_DIR, value_name = "DIR")]
     root_dir: PathBuf,
     /// Directory in which CSI drivers register and mount volumes.
     #[arg(long, default_value = "/var/lib/kubelet", value_name = "DIR")]

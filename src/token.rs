@@ -3,27 +3,19 @@
 //! [`api::bootstrap_token`] defines tokens and their Secrets; this module creates, lists and deletes them.
 
 use anyhow::{Context, Result, bail};
-use api::bootstrap_token::{
-    AUTHENTICATION, NAME_PREFIX, NAMESPACE, Record, SECRET_TYPE, SIGNING, Token, is_id,
-};
+use api::bootstrap_token::{NAME_PREFIX, NAMESPACE, Record, SECRET_TYPE, Token, is_id};
 use client::Client;
 use http::Method;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::bootstrap_token::{NODE_GROUP, SECRETS, create, generate, record};
 use crate::machine::files;
 use crate::machine::join_string::create::{self as join_string, Masters};
 use crate::store::duration;
 use crate::terminal::{self, Output};
-
-/// Group of joining nodes, which is bound to the roles for TLS bootstrapping.
-pub(crate) const NODE_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
-/// Path of the Secrets.
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-/// Alphabet of token IDs and secrets.
-const ALPHABET: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789";
 
 /// Create, list and delete bootstrap tokens.
 ///
@@ -142,37 +134,6 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-/// Generates a random token.
-pub(crate) fn generate() -> Token {
-    let part = |length: usize| -> String {
-        (0..length).map(|_| char::from(ALPHABET[rand::random_range(0..ALPHABET.len())])).collect()
-    };
-    Token { id: part(6), secret: part(16) }
-}
-
-/// Record of a token with all usages. A zero `ttl` never expires.
-pub(crate) fn record(token: Token, ttl: Duration, groups: &[String]) -> Record {
-    let ttl = SignedDuration::try_from(ttl).ok().filter(|ttl| !ttl.is_zero());
-    Record {
-        token,
-        description: String::new(),
-        expiration: ttl.and_then(|ttl| Timestamp::now().checked_add(ttl).ok()),
-        usages: vec![SIGNING.to_owned(), AUTHENTICATION.to_owned()],
-        extra_groups: groups.to_vec(),
-    }
-}
-
-/// Creates the Secret of a token.
-pub(crate) async fn create(client: &Client, record: &Record) -> Result<()> {
-    let secret = record.to_secret()?;
-    match client.request(Method::POST, SECRETS, Some(&secret)).await {
-        Err(error) if error.is_already_exists() => {
-            bail!("a token with ID {:?} already exists", record.token.id)
-        }
-        created => created.map(drop).context("creating the token"),
-    }
-}
-
 /// Lists all tokens, sorted by ID.
 pub(crate) async fn list(client: &Client) -> Result<Vec<Record>> {
     let selector = format!("fieldSelector=type%3D{}", SECRET_TYPE.replace('/', "%2F"));
@@ -249,6 +210,7 @@ fn table(all: &[Record]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jiff::SignedDuration;
 
     #[test]
     fn a_random_token_is_one() {

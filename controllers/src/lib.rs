@@ -8,6 +8,7 @@
 //! leader's term ([`client::election`]).
 
 mod config;
+mod controller;
 mod ctx;
 mod error;
 mod manager;

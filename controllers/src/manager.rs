@@ -6,6 +6,7 @@
 use crate::{
     addons, apps, autoscaling, batch, bootstrap, certificates,
     config::Config,
+    controller::{Controller, Mode, ReconcileFuture},
     core,
     ctx::{Action, Ctx, Key},
     error::Error,
@@ -13,7 +14,7 @@ use crate::{
     watch::Watch,
 };
 use client::{Client, Informers, queue::Queue};
-use futures::{FutureExt, future::BoxFuture};
+use futures::FutureExt;
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use stdx::Shutdown;
 use tokio::task::JoinSet;
@@ -23,46 +24,6 @@ use tracing::Instrument;
 const OWN_WRITE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between health checks of the API server.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Definition of a controller.
-pub struct Controller {
-    /// Canonical name, as in upstream's `--controllers`.
-    pub name: &'static str,
-    /// Name in events.
-    pub component: &'static str,
-    /// ServiceAccount in `kube-system` that it acts as, with the bootstrap role of the same name;
-    /// `None` for the controllers' own user.
-    pub account: Option<&'static str>,
-    pub(crate) mode: Mode,
-}
-
-pub(crate) type LoopFuture = BoxFuture<'static, Result<(), Error>>;
-pub(crate) type ReconcileFuture = BoxFuture<'static, Result<Action, Error>>;
-
-pub(crate) enum Mode {
-    /// Reconciles key by key.
-    Reconciler {
-        /// Subscribes to the changes that concern it.
-        watch: fn(&mut Watch<'_>),
-        /// Reconciles one object.
-        reconcile: fn(Arc<Ctx>, Key) -> ReconcileFuture,
-    },
-    /// Runs a loop of its own.
-    Loop {
-        /// Starts the informers it needs.
-        watch: fn(&mut Watch<'_>),
-        /// Runs until shutdown.
-        run: fn(Arc<Ctx>, Shutdown) -> LoopFuture,
-    },
-}
-
-impl Mode {
-    fn watch(&self) -> fn(&mut Watch<'_>) {
-        match self {
-            Self::Reconciler { watch, .. } | Self::Loop { watch, .. } => *watch,
-        }
-    }
-}
 
 /// All controllers. They start at the same time.
 pub const CONTROLLERS: &[&Controller] = &[

@@ -4,8 +4,7 @@
 use crate::{
     config::Config,
     pod_info::PodInfo,
-    service::Shared,
-    state::Outcome,
+    state::{Outcome, Shared},
     volumes::{Plan, SELECTED_NODE, Volumes, annotation, is_bound},
 };
 use api::meta::now_rfc3339;

@@ -1,8 +1,14 @@
 //! Runs the scheduler: informers update the state, a loop schedules, tasks write.
 
 use crate::{
-    actions::Actions, config::Config, framework::Listers, pod_info::PodInfo,
-    preemption::DisruptionBudget, state::State, volumes, workloads::FromInformers,
+    actions::Actions,
+    config::Config,
+    framework::Listers,
+    pod_info::PodInfo,
+    preemption::DisruptionBudget,
+    state::{Shared, State},
+    volumes,
+    workloads::FromInformers,
 };
 use client::selector::Selector;
 use client::{Change, Client, Informer, Informers};
@@ -30,13 +36,6 @@ pub enum Error {
     /// Invalid setting.
     #[error("scheduler: {0}")]
     Config(String),
-}
-
-/// State shared by the handlers of the informers and the loop.
-pub(crate) struct Shared {
-    pub(crate) state: Mutex<State>,
-    /// Notified when the loop may have work.
-    pub(crate) changed: Notify,
 }
 
 /// Informers that update the state.
@@ -164,7 +163,7 @@ impl Sources {
     }
 }
 
-/// Changes the state if this term's scheduler still exists, and queueing_hint its loop.
+/// Changes the state if this term's scheduler still exists, and wakes its loop.
 fn update(shared: &Weak<Shared>, change: impl FnOnce(&mut State)) {
     let Some(shared) = shared.upgrade() else { return };
     change(&mut shared.state.lock());

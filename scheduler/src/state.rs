@@ -15,7 +15,9 @@ use crate::{
 };
 use client::selector::Labels;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use parking_lot::Mutex;
 use std::sync::Arc;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Result of a scheduling cycle, to be written to the API server.
@@ -267,3 +269,10 @@ impl State {
 
 #[cfg(test)]
 mod tests;
+
+/// State shared by the handlers of the informers and the loop.
+pub(crate) struct Shared {
+    pub(crate) state: Mutex<State>,
+    /// Notified when the loop may have work.
+    pub(crate) changed: Notify,
+}

@@ -1,13 +1,12 @@
 //! Configuration, certificates and state of a machine that is set up as part of a cluster.
 
 use anyhow::{Context, Result, bail};
-use clap::ValueEnum;
 use serde_json::{Map, Value};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::{service, uninstall};
-use crate::node;
+/// Default directory of images, containers, volumes and logs.
+pub(crate) const NODE_DIR: &str = "/var/lib/trireme/node";
 
 /// Directory of config files.
 const CONFIG_DIR: &str = "/etc/trireme";
@@ -16,11 +15,11 @@ const PKI_DIR: &str = "/var/lib/trireme/pki";
 const STATE_DIR: &str = "/var/lib/trireme";
 
 /// Marker of an unfinished `init` or `join`. Lists the data that existed before, which a cleanup must keep.
-const MARKER: &str = "joining";
+pub(super) const MARKER: &str = "joining";
 /// Directory of logs on machines without systemd.
 pub(super) const LOG_DIR: &str = "/var/log/trireme";
 /// Directory for state that does not survive a reboot.
-pub(super) const RUN_DIR: &str = node::RUN_DIR;
+pub(crate) const RUN_DIR: &str = "/run/trireme";
 
 /// Directory of kubeconfigs, certificates, and the data of store and node.
 pub(crate) fn state() -> PathBuf {
@@ -70,47 +69,6 @@ pub(crate) fn admin_kubeconfig(given: Option<PathBuf>) -> Result<PathBuf> {
     }
 }
 
-/// Data that a failed `init` or `join` must not remove: logs, and everything listed in the marker.
-pub(super) fn kept() -> Vec<Keep> {
-    let text = std::fs::read_to_string(config(MARKER)).unwrap_or_default();
-    let names = text.split_whitespace().filter_map(|name| Keep::from_str(name, true).ok());
-    names.chain([Keep::Logs]).collect()
-}
-
-/// Fails if this machine is part of a cluster, cleans up after a killed `init` or `join`, and writes the marker.
-pub(crate) async fn prepare() -> Result<()> {
-    if config(MARKER).exists() {
-        if service::is_any_running() {
-            bail!(
-                "services of an interrupted `init` or `join` are running: run `trireme uninstall` first"
-            );
-        }
-        uninstall::clear(&kept()).await?;
-    }
-    for name in ["server.yaml", "node.yaml"] {
-        let path = config(name);
-        if path.exists() {
-            bail!(
-                "this machine is already part of a cluster ({} exists): run `trireme uninstall` first",
-                path.display()
-            );
-        }
-    }
-    if let Some(path) = Keep::Store.paths().iter().find(|path| Path::new(path).exists()) {
-        bail!("{path} contains the store of a previous cluster: move it elsewhere first");
-    }
-    let there = |keep: &&Keep| keep.paths().iter().any(|path| Path::new(path).exists());
-    let names = Keep::value_variants().iter().filter(there).filter_map(Keep::to_possible_value);
-    let names: Vec<String> = names.map(|value| value.get_name().to_owned()).collect();
-    write(&config(MARKER), names.join(" ").as_bytes())
-}
-
-/// Removes the marker: this machine is completely set up.
-pub(crate) fn finish() -> Result<()> {
-    let marker = config(MARKER);
-    std::fs::remove_file(&marker).with_context(|| format!("removing {}", marker.display()))
-}
-
 /// Writes flags of a command to its config file.
 pub(crate) fn write_flags(name: &str, flags: Map<String, Value>) -> Result<()> {
     let command = name.trim_end_matches(".yaml");
@@ -119,7 +77,7 @@ pub(crate) fn write_flags(name: &str, flags: Map<String, Value>) -> Result<()> {
     write(&config(name), text.as_bytes())
 }
 
-fn write(path: &Path, text: &[u8]) -> Result<()> {
+pub(super) fn write(path: &Path, text: &[u8]) -> Result<()> {
     stdx::pki::write_secret(path, text).with_context(|| format!("writing {}", path.display()))
 }
 
@@ -133,7 +91,7 @@ pub(crate) enum Keep {
 }
 
 impl Keep {
-    fn paths(self) -> &'static [&'static str] {
+    pub(super) fn paths(self) -> &'static [&'static str] {
         match self {
             Self::Volumes => &["/var/lib/trireme/node/volumes"],
             Self::Images => &["/var/lib/trireme/node/images"],

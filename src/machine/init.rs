@@ -10,7 +10,7 @@ use super::pki::{Authorities, MasterNames};
 use super::service::Service;
 use super::settings::{Member, Settings, api_url, peer_url};
 use super::{
-    address, files,
+    address, files, installation,
     join_string::create::{Masters, create},
     readiness, uninstall,
 };
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         );
     }
     doctor::preflight(Purpose { master: true, node: !args.machine.no_node }).await?;
-    files::prepare().await?;
+    installation::prepare().await?;
     let created = tokio::select! {
         created = create_cluster(&args) => created,
         () = interrupted() => Err(anyhow::anyhow!("interrupted")),
@@ -102,7 +102,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         revert().await;
         return Err(error);
     }
-    files::finish()
+    installation::finish()
 }
 
 /// Waits for SIGINT, SIGTERM or SIGHUP.
@@ -119,7 +119,7 @@ pub(super) async fn interrupted() {
 /// Reverts an unfinished `init` or `join`: stops services and removes files, except logs and data that existed
 /// before.
 pub(super) async fn revert() {
-    if let Err(error) = uninstall::clear(&files::kept()).await {
+    if let Err(error) = uninstall::clear(&installation::kept()).await {
         terminal::note(format!("cleanup failed: {error:#}; try again with: trireme uninstall"));
     }
 }

@@ -17,7 +17,7 @@ use super::service::Service;
 use super::settings::{Member, Settings, api_url, client_url, peer_url};
 use super::shared_certificates::SharedCertificates;
 use super::store_members::StoreMembers;
-use super::{files, readiness};
+use super::{files, installation, readiness};
 use crate::doctor::{self, Purpose};
 use crate::terminal::{self, Output, Steps};
 
@@ -53,7 +53,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     let master = string.role == Role::Server;
     doctor::preflight(Purpose { master, node: !args.machine.no_node }).await?;
-    files::prepare().await?;
+    installation::prepare().await?;
     let mut joined = Joined::default();
     let outcome = tokio::select! {
         outcome = join(&args, &string, &mut joined) => outcome,
@@ -70,7 +70,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         revert().await;
         return Err(error);
     }
-    files::finish()
+    installation::finish()
 }
 
 /// Store membership to revert if joining fails.

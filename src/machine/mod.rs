@@ -13,6 +13,7 @@
 pub(crate) mod address;
 pub(crate) mod files;
 pub(crate) mod init;
+pub(crate) mod installation;
 pub(crate) mod join;
 pub(crate) mod join_string;
 pub(crate) mod pki;

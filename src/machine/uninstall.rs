@@ -129,8 +129,8 @@ pub(super) async fn clear(keep: &[Keep]) -> Result<()> {
         service.remove_unit()?;
     }
     let name = files::own_name()?;
-    let root = Path::new(node::ROOT_DIR);
-    let config = node::runtime_config(&name, root, Path::new(node::RUN_DIR), node::CGROUP);
+    let root = Path::new(files::NODE_DIR);
+    let config = node::runtime_config(&name, root, Path::new(files::RUN_DIR), node::CGROUP);
     runtime::oci::cleanup(config).await.context("removing the containers")?;
     cleanup::unmount(files::state().as_path())?;
     cleanup::detach_loop_devices(files::state().as_path())?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use store::{Listen, Serves};
 use url::Url;
 
-use super::{duration, initial_cluster, listen_url::ListenUrl, tls::TlsFlags};
+use super::{duration, initial_cluster, listen_url::ListenUrl, switch::switch, tls::TlsFlags};
 
 /// Flags of a store member; names are etcd's.
 #[derive(Debug, Clone, clap::Args)]
@@ -178,16 +178,6 @@ pub(crate) struct StoreFlags {
     log_level: Option<String>,
     #[command(flatten)]
     tls: TlsFlags,
-}
-
-/// A boolean flag in Go's syntax: `--flag`, `--flag=true` or `--flag=false`.
-pub(super) fn switch(arg: clap::Arg) -> clap::Arg {
-    arg.action(clap::ArgAction::Set)
-        .value_parser(clap::value_parser!(bool))
-        .num_args(0..=1)
-        .require_equals(true)
-        .default_missing_value("true")
-        .default_value("false")
 }
 
 /// A boolean flag that defaults to true.

@@ -9,6 +9,7 @@ mod flags;
 mod fuzz;
 pub(crate) mod initial_cluster;
 pub(crate) mod listen_url;
+mod switch;
 mod tls;
 
 use anyhow::{Context, Result};

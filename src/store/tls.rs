@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use stdx::pki::{Authority, CertSpec, Issued, write_public, write_secret};
 use stdx::tls::{Allowed, ClientAuth, Limits, ServerTls, Version};
 
-use super::flags::switch;
+use super::switch::switch;
 
 /// Common name of self-signed certificates.
 const COMMON_NAME: &str = "trireme store";

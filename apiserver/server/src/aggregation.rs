@@ -14,3 +14,6 @@ pub mod proxy;
 mod registry;
 
 pub use self::registry::{Registry, Service};
+
+/// API group of APIServices.
+pub(crate) const GROUP: &str = "apiregistration.k8s.io";

@@ -33,9 +33,9 @@ use tokio::sync::{Notify, oneshot};
 
 use self::cost::Costs;
 use self::levels::{Entry, Levels, Waiting};
-use self::metrics::{Metrics, Reason};
 use self::objects::{Objects, Resource};
 use self::schema::Schema;
+use self::{levels::Reason, metrics::Metrics};
 use crate::identity::UserInfo;
 use crate::request_info::{RequestInfo, Verb};
 use crate::server::Server;

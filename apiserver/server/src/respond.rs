@@ -21,8 +21,8 @@ use crate::fields;
 use crate::kind::Kind;
 use crate::negotiate::{Encoding, Form, Shape, not_acceptable};
 use crate::request_info::Verb;
+use crate::rest::call::{Answer, Call, List, Payload};
 use crate::rest::watch::shared::Include;
-use crate::rest::{Answer, Call, List, Payload};
 
 /// Size above which bodies are compressed for clients that accept gzip.
 const GZIP_FROM: usize = 128 * 1024;

@@ -11,9 +11,9 @@
 
 use super::APPLIED_ANNOTATION;
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     pods,
     watch::Watch,
 };

@@ -15,10 +15,10 @@ pub use dns::dns_address;
 
 use crate::{
     config::Config,
+    controller::{Controller, Mode},
     ctx::Ctx,
     error::{Context, Error},
     hash,
-    manager::{Controller, Mode},
 };
 use api::fields;
 use client::Patch;

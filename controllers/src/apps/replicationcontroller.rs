@@ -3,9 +3,9 @@
 use super::replicas::{self, Spec, nonzero};
 use crate::{
     adoption,
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
-    manager::{Controller, Mode},
     owners,
     watch::Watch,
 };

@@ -2,9 +2,9 @@
 
 use super::job;
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::{DeleteOptions, Propagation};

@@ -3,9 +3,9 @@
 
 use super::{CLUSTER_INFO, KUBECONFIG, NAMESPACE, cluster_info_key, is_token, record};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use api::bootstrap_token::{Record, SIGNATURE_PREFIX, SIGNING};

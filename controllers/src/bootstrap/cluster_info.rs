@@ -6,9 +6,9 @@
 
 use super::{CLUSTER_INFO, KUBECONFIG, NAMESPACE, cluster_info_key};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

@@ -2,9 +2,9 @@
 
 use super::{is_token, record};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::api::core::v1::Secret;

@@ -6,9 +6,9 @@
 
 use super::{condition, is_issued, signers, with_condition};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use http::Method;

@@ -2,9 +2,9 @@
 
 use super::{condition, is_issued};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use jiff::{SignedDuration, Timestamp};

@@ -5,9 +5,9 @@
 
 use super::{condition, is_issued, signers, with_condition};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{ByteString, api::certificates::v1::CertificateSigningRequest};

@@ -6,9 +6,9 @@
 //! namespace list them.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::{Client, DeleteOptions, ListOptions, Partial, Propagation, Resource};

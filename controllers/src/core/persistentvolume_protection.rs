@@ -1,9 +1,9 @@
 //! Keeps a PersistentVolume from being deleted while a claim is bound to it.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::api::core::v1::PersistentVolume;

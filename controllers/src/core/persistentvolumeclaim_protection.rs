@@ -2,9 +2,9 @@
 //! `Unused` of claims without Pods.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     pods,
     watch::Watch,
 };

@@ -4,9 +4,9 @@
 //! ([`client::self_fencing`]).
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::Ctx,
     error::{Context, Error},
-    manager::{Controller, Mode},
     node::{
         self,
         self_fencing::{self, LEASE_NAMESPACE, Leases},

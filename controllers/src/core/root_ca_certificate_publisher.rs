@@ -3,9 +3,9 @@
 
 use super::serviceaccount::is_active;
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

@@ -1,9 +1,9 @@
 //! Creates the ServiceAccount `default` in every namespace.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

@@ -5,9 +5,9 @@
 //! Secret's annotation. A deleted Secret is removed from the list in its ServiceAccount.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use http::Method;

@@ -48,9 +48,9 @@ mod graph;
 mod process;
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::Ctx,
     error::Error,
-    manager::{Controller, Mode},
     served,
     watch::Watch,
 };

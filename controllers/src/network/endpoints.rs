@@ -3,9 +3,9 @@
 
 use super::backends::{self, HEADLESS, Port, TRIGGER_TIME};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     pods,
     watch::Watch,
 };

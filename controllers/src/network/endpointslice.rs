@@ -6,9 +6,9 @@ use super::{
     slices::{self, Change, Group},
 };
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, controller_of},
     error::{Context, Error},
-    manager::{Controller, Mode},
     pods,
     watch::Watch,
 };

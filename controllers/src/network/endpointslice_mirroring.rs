@@ -7,9 +7,9 @@ use super::{
     slices::{self, Change, Group},
 };
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, controller_of},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

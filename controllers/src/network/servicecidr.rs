@@ -1,9 +1,9 @@
 //! ServiceCIDRs: sets the condition Ready, and keeps a deleted range while addresses need it.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::Patch;

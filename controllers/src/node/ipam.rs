@@ -11,9 +11,9 @@
 
 use super::name;
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::{Change, Patch};

@@ -7,9 +7,9 @@
 
 use super::{name, taints};
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     parallel, pods,
     watch::Watch,
 };

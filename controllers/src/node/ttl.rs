@@ -2,9 +2,9 @@
 //! large clusters.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::Patch;

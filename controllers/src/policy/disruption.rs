@@ -5,10 +5,10 @@
 //! until it is deleted, or for at most two minutes.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
     intstr::{self, Round},
-    manager::{Controller, Mode},
     owners, pods,
     watch::Watch,
 };

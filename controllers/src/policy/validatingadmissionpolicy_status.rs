@@ -4,9 +4,9 @@
 //! too. A policy that matches any group, version or resource isn't checked, as upstream.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use api::admission_expressions::{CheckedKind, expression_warnings};

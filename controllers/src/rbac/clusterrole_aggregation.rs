@@ -1,9 +1,9 @@
 //! Aggregated ClusterRoles: their rules are the union of the rules of all selected ClusterRoles.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use client::{Patch, selector::Selector};

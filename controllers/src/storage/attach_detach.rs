@@ -7,9 +7,9 @@
 //! the VolumeAttachments.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

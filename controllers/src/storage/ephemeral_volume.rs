@@ -2,9 +2,9 @@
 //! deleted with it.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, controller_of},
     error::Error,
-    manager::{Controller, Mode},
     owners, pods,
     watch::Watch,
 };

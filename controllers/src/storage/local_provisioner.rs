@@ -6,9 +6,9 @@
 //! can be resumed after any step: first the files are deleted, then the finalizer, then the object.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use api::{fields, quantity::Quantity};

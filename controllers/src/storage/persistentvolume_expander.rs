@@ -2,9 +2,9 @@
 //! their class has to expand the volume. Volumes without a provisioner can't be expanded.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::Error,
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use api::quantity::Quantity;

@@ -1,9 +1,9 @@
 //! Keeps a VolumeAttributesClass from being deleted while a claim or volume uses it.
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::api::{

@@ -2,7 +2,7 @@
 //! and a log of requests.
 
 use super::merge;
-use crate::{config::Config, ctx::Ctx, manager::Controller};
+use crate::{config::Config, controller::Controller, ctx::Ctx};
 use async_trait::async_trait;
 use bytes::Bytes;
 use client::{Client, Informers, Transport};

@@ -1,8 +1,8 @@
 //! Authentication: parses `WWW-Authenticate` challenges and creates `Authorization` headers.
 
+use crate::RESPONSE_TIMEOUT;
 use crate::connect::Connections;
 use crate::hosts::Endpoint;
-use crate::repository::RESPONSE_TIMEOUT;
 use crate::{Credential, Error, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

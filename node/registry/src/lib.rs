@@ -8,6 +8,8 @@
 //! If an endpoint fails, the next one is tried. An interrupted download continues at the first
 //! missing byte.
 
+use std::time::Duration;
+
 mod auth;
 mod connect;
 pub mod credentials;
@@ -24,6 +26,9 @@ pub use error::Error;
 pub use hosts::{Endpoint, Hosts};
 pub use reference::Reference;
 pub use repository::{Manifest, Repository};
+
+/// Timeout for a response, and for each part of its body.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 

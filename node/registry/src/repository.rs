@@ -2,7 +2,7 @@
 
 use crate::auth::{self, Challenge};
 use crate::connect::Connections;
-use crate::{Credential, Endpoint, Error, Keyring, Reference, Result, digest};
+use crate::{Credential, Endpoint, Error, Keyring, RESPONSE_TIMEOUT, Reference, Result, digest};
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, USER_AGENT};
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -20,8 +20,6 @@ use url::Url;
 /// Maximum size of a manifest in bytes. Registries reject larger ones.
 const MAX_MANIFEST_BYTES: usize = 8 << 20;
 const MAX_REDIRECTS: usize = 10;
-/// Timeout for a response, and for each part of its body.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of attempts with all endpoints that make no progress before a download fails.
 const MAX_ATTEMPTS_WITHOUT_PROGRESS: u32 = 4;
 /// Delay before the second attempt. It doubles for each further one.

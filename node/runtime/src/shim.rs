@@ -16,6 +16,7 @@
 pub mod client;
 mod container;
 mod lease_watchdog;
+mod life_cycle;
 mod output;
 mod process;
 pub mod protocol;
@@ -99,7 +100,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> i32 {
     let _ = nix::unistd::setsid();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let served = match (nix::sys::prctl::set_child_subreaper(true), runtime) {
-        (Ok(()), Ok(runtime)) => runtime.block_on(container::run(Path::new(&dir))),
+        (Ok(()), Ok(runtime)) => runtime.block_on(life_cycle::run(Path::new(&dir))),
         (Err(error), _) => Err(error.into()),
         (_, Err(error)) => Err(error),
     };

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::{
     Entry, Payload, StateMachine,
-    snapshot::Checkpoint,
+    snapshot::{Checkpoint, blocking},
     types::{self, LogId, RaftPayload, SnapshotMeta, StoredMembership, TypeConfig},
     wire,
 };
@@ -241,15 +241,6 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         .await?;
         Ok(Snapshot { meta: wire::decode_meta(meta)?, snapshot: Checkpoint::none() })
     }
-}
-
-/// Runs blocking work on tokio's pool of blocking threads.
-pub(crate) async fn blocking<T, F>(work: F) -> io::Result<T>
-where
-    T: Send + 'static,
-    F: FnOnce() -> io::Result<T> + Send + 'static,
-{
-    stdx::simulated::blocking(work).await?
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The components of a running member, and their tasks.
 
+mod leadership_changes;
 use std::{io, path::PathBuf, sync::Arc};
 
 use stdx::{Shutdown, task::spawn};
@@ -7,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{
     Config, LeaderService, Reserve, StateMachine,
-    adapter::blocking,
+    components::leadership_changes::Publishers,
     disk_space::DiskSpace,
     failure_detection::{FastElections, ProcessDeathDetector, SilentLeaderDetector},
     health::HealthMonitor,
@@ -15,7 +16,7 @@ use crate::{
     incoming_snapshots::IncomingSnapshots,
     leader_client::LeaderClient,
     leader_transfer::LeaderTransfers,
-    leadership::{self, Leadership, Publishers},
+    leadership::Leadership,
     lifecycle::{Lifecycle, Outcome},
     log::LogStore,
     log_compaction::LogCompactor,
@@ -26,6 +27,7 @@ use crate::{
     read_index::{ReadIndexes, Waiter},
     removed_members::RemovedMembers,
     replica::Replica,
+    snapshot::blocking,
     types::{LogId, Raft},
 };
 
@@ -139,14 +141,18 @@ impl Components {
     /// Starts the tasks of all components. They run until the member ends.
     pub(crate) fn spawn_tasks(self: &Arc<Self>, channels: Channels) {
         let Channels { publishers, reads, peer_events } = channels;
-        spawn("consensus-leadership", leadership::follow(self.clone(), publishers));
+        spawn("consensus-leadership", leadership_changes::follow(self.clone(), publishers));
         spawn("consensus-peer-events", self.clone().handle_peer_events(peer_events));
         let stop = self.replica.stop.clone();
         let rounds = self.read_indexes.clone().run_rounds(reads);
         spawn("consensus-read-index", async move { stop.guard(rounds).await });
         spawn("consensus-leader-silence", self.leader_silence.clone().run());
         spawn("consensus-health", self.health.clone().run(self.transfers.clone()));
-        spawn("consensus-disk-space", self.disk_space.clone().run(self.transfers.clone()));
+        let (disk_space, transfers) = (self.disk_space.clone(), self.transfers.clone());
+        spawn(
+            "consensus-disk-space",
+            async move { disk_space.run(|| transfers.hand_over()).await },
+        );
         spawn("consensus-log-compaction", self.compactor.clone().run());
         spawn("consensus-promotion", self.membership.clone().promote_new_members());
         // A member that is alone has no peers to wait for.

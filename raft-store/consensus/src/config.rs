@@ -7,6 +7,9 @@ use stdx::{serve::Address, tls::Allowed};
 
 use crate::{Environment, Error, Faults, Reserve};
 
+/// Time for a proposal, elections included.
+pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Default time between a leader's heartbeats.
 pub const DEFAULT_HEARTBEAT: Duration = Duration::from_millis(50);
 /// Default election timeout.

@@ -18,7 +18,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
-use crate::{leader_transfer::LeaderTransfers, peers::Peers, replica::Replica};
+use crate::{peers::Peers, replica::Replica};
 
 /// Time between checks whether this member may lead.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -65,8 +65,8 @@ impl DiskSpace {
         voters.iter().filter(can_lead).count() > voters.len() / 2
     }
 
-    /// Allows or forbids elections, and transfers leadership, until the member ends.
-    pub(crate) async fn run(self: Arc<Self>, transfers: Arc<LeaderTransfers>) {
+    /// Allows or forbids elections, and transfers leadership with `hand_over`, until the member ends.
+    pub(crate) async fn run<F: Future>(self: Arc<Self>, hand_over: impl Fn() -> F) {
         let stop = &self.replica.stop;
         let mut interval = tokio::time::interval(CHECK_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -75,7 +75,7 @@ impl DiskSpace {
             self.replica.raft.runtime_config().elect(!yields);
             if yields && self.replica.is_leader() {
                 tracing::warn!("disk is short of space, transferring leadership");
-                stop.guard(transfers.hand_over()).await;
+                stop.guard(hand_over()).await;
             }
         }
     }

@@ -10,8 +10,8 @@ use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::sync::{broadcast, watch};
 
 use crate::{
-    Divergence, Error, Fsyncs, Member, Role, Status, components::Components, leadership,
-    lifecycle::Outcome, membership::Change, proposals::PROPOSE_TIMEOUT, types,
+    Divergence, Error, Fsyncs, Member, Role, Status, components::Components,
+    config::PROPOSE_TIMEOUT, leadership, lifecycle::Outcome, membership::Change, types,
 };
 
 /// A running member. Clones share it.

@@ -10,10 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::{
-    adapter::blocking,
-    snapshot::{Progress, Receiver},
-};
+use crate::snapshot::{Progress, Receiver, blocking};
 
 /// Receives snapshots into a directory.
 pub(crate) struct IncomingSnapshots {

@@ -8,9 +8,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Error, LeaderService,
+    config::PROPOSE_TIMEOUT,
     leadership::Leader,
     peers::{Peers, RequestFailure, check_response},
-    proposals::PROPOSE_TIMEOUT,
     replica::Replica,
 };
 

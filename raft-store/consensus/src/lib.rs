@@ -61,6 +61,7 @@ mod status;
 mod types;
 mod wire;
 
+pub use crate::config::PROPOSE_TIMEOUT;
 pub use bootstrap::create_restored_log;
 pub use config::{
     Config, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DEFAULT_KEEP_ENTRIES, Initial, Member, PeerTls,
@@ -70,7 +71,6 @@ pub use environment::{Environment, Io, LogDisk, Network, Visit, Write};
 pub use error::Error;
 pub use handle::{Handle, WeakHandle};
 pub use log::{Faults, Fsyncs, read_committed};
-pub use proposals::PROPOSE_TIMEOUT;
 pub use reserve::{FullDiskTimer, Reserve, is_full, storage_error};
 pub use start::{listen, start, start_on};
 pub use state_machine::{Entry, LeaderService, Payload, StateMachine};

@@ -23,8 +23,6 @@ use crate::{
     types::{Command, LogId},
 };
 
-/// Time for a proposal, elections included.
-pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of the largest proposal.
 pub(crate) const MAX_PROPOSAL: usize = 32 << 20;
 

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use proto::peer::{self as pb, snapshot_chunk::Part};
 use tokio::sync::mpsc;
 
-use crate::{adapter::blocking, wire};
+use crate::wire;
 
 /// Bytes of a file in one message.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -239,4 +239,13 @@ impl Receiver {
             _ => Err(wire::invalid("a snapshot file with an invalid name")),
         }
     }
+}
+
+/// Runs blocking work on tokio's pool of blocking threads.
+pub(crate) async fn blocking<T, F>(work: F) -> io::Result<T>
+where
+    T: Send + 'static,
+    F: FnOnce() -> io::Result<T> + Send + 'static,
+{
+    stdx::simulated::blocking(work).await?
 }

@@ -11,7 +11,7 @@ use proto::membershippb::ClusterMemberAttrSetRequest;
 use crate::{
     Error,
     auth::{self, Identity, TokenChange},
-    proposals::Applied,
+    pending::Applied,
     state::{
         schema::KeyKind,
         write::{Failure, Writer},

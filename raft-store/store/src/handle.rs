@@ -18,7 +18,8 @@ use crate::{
     member::Components,
     membership,
     memory_budget::MemoryReservation,
-    proposals::{Applied, mismatched_result},
+    pending::Applied,
+    proposals::mismatched_result,
     state::{State, read},
     validation::{self, Limits},
 };

@@ -1,58 +1,18 @@
 //! Hashes of the stored data, equal on members with the same data: etcd's `HashKV`, which covers
 //! the same bytes in the same order.
 
-use std::{collections::VecDeque, io, ops::ControlFlow, time::Duration};
-
-use parking_lot::Mutex;
+use std::{io, ops::ControlFlow, time::Duration};
 
 use crate::{
     Error,
+    compaction_hashes::KvHash,
     state::{KeyRange, State, disk},
 };
 
-/// Hash of all versions up to a revision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct KvHash {
-    pub(crate) hash: u32,
-    pub(crate) revision: i64,
-    /// Revision of the last compaction when it was computed.
-    pub(crate) compacted: Option<i64>,
-}
-
-impl KvHash {
-    /// The compacted revision as etcd's messages have it: -1 before the first compaction.
-    pub(crate) fn compact_revision(&self) -> i64 {
-        self.compacted.unwrap_or(-1)
-    }
-}
-
-/// Stored hashes of compactions, as in etcd.
-const MAX_HASHES: usize = 10;
 /// Bytes that are hashed for a compaction between two pauses.
 const SLICE_BYTES: usize = 1 << 20;
 /// Pause that leaves processor and disk to other work.
 const SLICE_PAUSE: Duration = Duration::from_millis(5);
-
-/// Hashes of compacted revisions, newest last. They can't be computed again, because their versions
-/// are gone.
-#[derive(Debug, Default)]
-pub(crate) struct CompactionHashes {
-    hashes: Mutex<VecDeque<KvHash>>,
-}
-
-impl CompactionHashes {
-    fn find(&self, revision: i64) -> Option<KvHash> {
-        self.hashes.lock().iter().find(|hash| hash.revision == revision).copied()
-    }
-
-    fn keep(&self, hash: KvHash) {
-        let mut hashes = self.hashes.lock();
-        if hashes.len() == MAX_HASHES {
-            hashes.pop_front();
-        }
-        hashes.push_back(hash);
-    }
-}
 
 /// Computes and stores the hash of a revision that is about to be compacted: of the versions since
 /// the previous compaction. Blocks.

@@ -30,6 +30,7 @@
 mod apply;
 mod auth;
 mod auto_compaction;
+mod compaction_hashes;
 mod config;
 mod corruption;
 mod cors;
@@ -49,6 +50,7 @@ mod member;
 mod membership;
 mod memory_budget;
 mod metrics;
+mod pending;
 mod proposals;
 mod read_barrier;
 mod serve;

@@ -1,111 +1,29 @@
 //! Proposals: a request enters the Raft log as an [`InternalRaftRequest`] with an id of its own,
 //! and its response comes from this member's state machine when it applies the entry with that id.
 
-use std::{
-    collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use prost::Message as _;
 use proto::etcdserverpb::{
-    AlarmRequest, AlarmResponse, AlarmType, CompactionResponse, DeleteRangeResponse,
-    InternalRaftRequest, LeaseGrantResponse, PutResponse, TxnResponse, alarm_request::AlarmAction,
+    AlarmRequest, AlarmResponse, AlarmType, InternalRaftRequest, alarm_request::AlarmAction,
 };
 use tokio::sync::oneshot;
 
-use crate::{Error, auth::Identity, metrics, state_machine::Machine};
-
-/// Limit of proposals in flight per member; further ones fail with [`Error::TooManyRequests`].
-const MAX_PENDING: usize = 10_000;
-
-/// Result of applying a log entry.
-#[derive(Debug)]
-pub(crate) enum Applied {
-    Put(PutResponse),
-    DeleteRange(DeleteRangeResponse),
-    Txn(TxnResponse),
-    Compaction(CompactionResponse),
-    LeaseGrant(LeaseGrantResponse),
-    Alarm(AlarmResponse),
-    /// The authentication of a user took effect at this log index and auth revision.
-    Authenticated {
-        index: u64,
-        revision: u64,
-    },
-    /// The entry has no response of its own.
-    Done,
-}
+use crate::{
+    Error,
+    auth::Identity,
+    metrics,
+    pending::{Applied, Pending},
+    state_machine::Machine,
+};
 
 /// Error for a result that doesn't match its request: a broken invariant.
 pub(crate) fn mismatched_result() -> Error {
     Error::Internal("the state machine returned a result of another type".to_owned())
-}
-
-/// Channel to the task that waits for a proposal's result.
-pub(crate) type Waiter = oneshot::Sender<Result<Applied, Error>>;
-
-/// Proposals of this member that wait for their results, by request id.
-pub(crate) struct Pending {
-    waiters: Mutex<HashMap<u64, Waiter>>,
-    last_id: AtomicU64,
-}
-
-impl Pending {
-    /// Ids start at a random number: the log may still hold entries from before a restart.
-    pub(crate) fn new() -> Self {
-        let last_id = AtomicU64::new(stdx::simulated::random() >> 1);
-        Self { waiters: Mutex::default(), last_id }
-    }
-
-    /// Removes and returns the waiter for an id; `None` for entries of other members.
-    pub(crate) fn take(&self, id: u64) -> Option<Waiter> {
-        self.waiters.lock().remove(&id)
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.waiters.lock().len()
-    }
-
-    /// Fails all waiters, because a snapshot may have skipped their entries.
-    pub(crate) fn fail_all(&self, error: &Error) {
-        let waiters = std::mem::take(&mut *self.waiters.lock());
-        for (_, waiter) in waiters {
-            respond(waiter, Err(error.clone()));
-        }
-    }
-
-    fn register(&self) -> Result<(u64, oneshot::Receiver<Result<Applied, Error>>), Error> {
-        let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let (waiter, result) = oneshot::channel();
-        let mut waiters = self.waiters.lock();
-        if waiters.len() >= MAX_PENDING {
-            return Err(Error::TooManyRequests);
-        }
-        waiters.insert(id, waiter);
-        Ok((id, result))
-    }
-}
-
-/// Sends a result to its waiter, which may have been cancelled.
-pub(crate) fn respond(waiter: Waiter, result: Result<Applied, Error>) {
-    let _ = waiter.send(result);
-}
-
-/// Removes the waiter of a proposal when its caller is cancelled.
-struct Registered<'a> {
-    pending: &'a Pending,
-    id: u64,
-}
-
-impl Drop for Registered<'_> {
-    fn drop(&mut self) {
-        self.pending.take(self.id);
-    }
 }
 
 /// Appends requests to the Raft log and returns the results of applying them on this member.
@@ -212,4 +130,16 @@ impl Proposer {
 fn encode(mut request: InternalRaftRequest, identity: &Identity, id: u64) -> Bytes {
     request.header = Some(identity.header(id));
     request.encode_to_vec().into()
+}
+
+/// Removes the waiter of a proposal when its caller is cancelled.
+struct Registered<'a> {
+    pending: &'a Pending,
+    id: u64,
+}
+
+impl Drop for Registered<'_> {
+    fn drop(&mut self) {
+        self.pending.take(self.id);
+    }
 }

@@ -23,7 +23,7 @@ use crate::{
     apply::{self, Effects, Incoming},
     auth::{TokenChange, Tokens},
     lease::Lessor,
-    proposals::{Applied, Pending, Waiter, respond},
+    pending::{Applied, Pending, Waiter, respond},
     state::{
         CurrentState, State,
         compaction::Compactor,

@@ -6,9 +6,9 @@ use http::Method;
 use std::{path::Path, time::Duration};
 
 use super::{JoinString, Role};
+use crate::bootstrap_token::{self, NODE_GROUP};
 use crate::machine::shared_certificates::SharedCertificates;
 use crate::store::listen_url::url_text;
-use crate::token::{self, NODE_GROUP};
 
 /// Path of the ConfigMap that joining machines read first.
 pub(crate) const CLUSTER_INFO: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
@@ -29,9 +29,10 @@ pub(crate) async fn create(
 ) -> Result<JoinString> {
     let shared_certificates = pki.map(SharedCertificates::read).transpose()?;
     let role = if pki.is_some() { Role::Server } else { Role::Node };
-    let mut record = token::record(token::generate(), ttl, &[NODE_GROUP.to_owned()]);
+    let mut record =
+        bootstrap_token::record(bootstrap_token::generate(), ttl, &[NODE_GROUP.to_owned()]);
     record.description = format!("trireme join, for a {role}");
-    token::create(client, &record).await?;
+    bootstrap_token::create(client, &record).await?;
     let key = match shared_certificates {
         None => None,
         Some(shared_certificates) => {

@@ -25,7 +25,7 @@ impl File {
         self.path.starts_with("tests/")
             || self.path.contains("/tests/")
             || name.ends_with("tests.rs")
-            || matches!(name, "testing.rs" | "memory.rs")
+            || name == "testing.rs"
     }
 
     /// Number of lines before the test module.

@@ -5,17 +5,16 @@
 //! credentials is never anonymous.
 
 use api::status::Status;
-use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::request::Parts;
 use http::{HeaderMap, header};
-use rustls_pki_types::CertificateDer;
 use std::sync::Arc;
 use stdx::serve::PeerInfo;
 
 use super::Access;
 use super::anonymous::Anonymous;
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::bootstrap_tokens::BootstrapTokens;
 use super::client_certificates::ClientCertificates;
 use super::configuration::Config;
@@ -30,42 +29,8 @@ use crate::storage;
 
 /// Prefix of the WebSocket subprotocol that carries a bearer token.
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
-/// Key in `extra` with the fingerprint of the credentials.
-pub const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 /// Warning for an Authorization header with extra blanks.
 pub const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
-
-/// Credentials of a request, or the token of a TokenReview.
-#[derive(Debug, Clone, Copy)]
-pub struct Credentials<'a> {
-    /// Headers of the request; empty in a TokenReview.
-    pub headers: &'a HeaderMap,
-    /// Client certificate chain, leaf first; not verified.
-    pub certificates: &'a [CertificateDer<'static>],
-    /// Bearer token.
-    pub token: Option<&'a str>,
-    /// Audiences that the token must be for.
-    pub audiences: &'a [String],
-    /// Audiences of this server, which tokens without audiences are for.
-    pub own_audiences: &'a [String],
-}
-
-impl Credentials<'_> {
-    /// Accepts a user whose credentials name no audience.
-    pub fn accept(&self, user: UserInfo) -> Option<Reviewed> {
-        let own = |audience: &&String| self.own_audiences.contains(audience);
-        let audiences: Vec<String> = self.audiences.iter().filter(own).cloned().collect();
-        (!audiences.is_empty() || self.audiences.is_empty()).then_some(Reviewed { user, audiences })
-    }
-}
-
-/// Authenticated user.
-#[derive(Debug, Clone)]
-pub struct Reviewed {
-    pub user: UserInfo,
-    /// Requested audiences that the credentials are valid for.
-    pub audiences: Vec<String>,
-}
 
 /// Rejected credentials, with the reasons of the authenticators that recognized them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -80,14 +45,6 @@ impl std::fmt::Display for Refused {
             reasons => write!(f, "[invalid bearer token, {}]", reasons.join(", ")),
         }
     }
-}
-
-/// Method of authentication.
-#[async_trait]
-pub trait Authenticator: Send + Sync {
-    /// Returns the user; `None` if there are no credentials for this method. The error is the reason for rejecting them.
-    async fn authenticate(&self, credentials: &Credentials<'_>)
-    -> Result<Option<Reviewed>, String>;
 }
 
 /// Authenticators in order. Methods that aren't configured are missing.

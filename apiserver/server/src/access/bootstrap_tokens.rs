@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::authenticate::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use crate::document;
 use crate::fields;
 use crate::identity::UserInfo;

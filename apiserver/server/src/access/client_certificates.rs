@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 use stdx::tls::ClientVerifier;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::authenticate::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
+use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
 use crate::identity::UserInfo;
 
 /// Kubernetes' object identifier of a user's unique id in the subject.

@@ -9,6 +9,7 @@
 pub mod abac;
 pub mod anonymous;
 pub mod authenticate;
+pub mod authenticator;
 pub mod authorization_configuration;
 pub mod authorization_webhook;
 pub mod authorize;

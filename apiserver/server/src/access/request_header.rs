@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use stdx::tls::{ClientAuth, ClientVerifier, ServerTls};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::authenticate::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use crate::error::Error;
 use crate::identity::UserInfo;
 

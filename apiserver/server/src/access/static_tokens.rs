@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::authenticate::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use crate::error::Error;
 use crate::identity::UserInfo;
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::authenticate::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
 use super::webhook::Webhook;
 use crate::error::Error;

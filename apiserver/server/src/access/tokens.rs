@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authenticate::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
+use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
 use super::token_keys::{Key, signing_key, verifying_keys};
 use crate::config::Config;

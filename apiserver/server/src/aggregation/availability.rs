@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Service, registry::GROUP};
+use super::{GROUP, Service};
 use crate::backend::{Place, service as endpoints};
 use crate::document;
 use crate::server::Server;

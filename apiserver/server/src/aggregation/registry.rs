@@ -10,13 +10,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+use super::GROUP;
 use super::openapi::Documents;
 use crate::backend::{Backend, Place};
 use crate::server::Server;
 use crate::storage::{Event, Item, follow, keys};
 
-/// API group of APIServices.
-pub(crate) const GROUP: &str = "apiregistration.k8s.io";
 /// Port of a service that names none.
 const DEFAULT_PORT: i64 = 443;
 

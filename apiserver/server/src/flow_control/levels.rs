@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-use super::metrics::Reason;
 use crate::identity::UserInfo;
 use crate::request_info::RequestInfo;
 
@@ -322,6 +321,15 @@ impl Level {
         self.running += 1;
         self.dispatched += 1;
     }
+}
+
+/// Reason of a rejection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// The level doesn't queue.
+    ConcurrencyLimit,
+    QueueFull,
+    TimeOut,
 }
 
 #[cfg(test)]

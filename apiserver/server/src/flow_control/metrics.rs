@@ -8,7 +8,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::levels::Level;
+use super::levels::{Level, Reason};
 use super::schema::Schema;
 
 /// Histogram buckets of waiting times in seconds.
@@ -16,15 +16,6 @@ const BUCKETS: [f64; 12] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0
 
 /// Metrics of the process, registered at first use, because tests run several servers in one process.
 static SHARED: LazyLock<Metrics> = LazyLock::new(Metrics::register);
-
-/// Reason of a rejection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reason {
-    /// The level doesn't queue.
-    ConcurrencyLimit,
-    QueueFull,
-    TimeOut,
-}
 
 #[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Flow {

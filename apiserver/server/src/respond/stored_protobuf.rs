@@ -9,7 +9,7 @@ use crate::audit::{self, policy::Level};
 use crate::document;
 use crate::kind::Kind;
 use crate::negotiate::{Encoding, Form, Shape};
-use crate::rest::List;
+use crate::rest::call::List;
 
 /// Whether whole objects are to be encoded as protobuf, and no audit log needs them as JSON.
 fn applies(form: Form, kind: &Kind) -> bool {

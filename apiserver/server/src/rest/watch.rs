@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-use self::encode::{Encoder, Kind};
 use self::shared::SharedEvents;
+use self::{encode::Encoder, shared::Kind};
 use super::list_options::{self, ListOptions};
 use super::predicate::{self, Predicate};
 use super::{Answer, Call, Payload, get};

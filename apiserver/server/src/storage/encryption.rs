@@ -13,6 +13,8 @@
 //! Without a configuration, values are stored as they are, and encrypted ones are an error.
 
 pub mod config;
+pub mod file;
+mod gcm;
 pub(crate) mod kms;
 mod providers;
 mod validation;

@@ -13,9 +13,9 @@ use super::{
 };
 use crate::{
     adoption,
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, controller_of, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     owners, pods,
     watch::Watch,
 };

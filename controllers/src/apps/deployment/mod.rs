@@ -6,15 +6,16 @@
 //! next. `kubectl rollout undo` restores an old template: its ReplicaSet becomes the new one and
 //! gets the next revision number.
 
+mod conditions;
 mod plan;
 mod sets;
 mod status;
 
 use crate::{
     adoption,
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
-    manager::{Controller, Mode},
     owners, pods,
     watch::Watch,
 };
@@ -95,7 +96,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let failed = apply(&ctx, &key, &deployment, &plan).await?;
     let conditions = failed.as_ref().map_or_else(
         || plan.conditions.clone(),
-        |failed| status::set(plan.conditions.clone(), failed.condition.clone()),
+        |failed| conditions::set(plan.conditions.clone(), failed.condition.clone()),
     );
     let wanted = status::of(&deployment, &plan, conditions, now);
     let revision = plan.changes.iter().find_map(|change| match change {
@@ -224,7 +225,7 @@ async fn create(
     let message = format!("Failed to create new replica set \"{name}\": {source}");
     ctx.warning(deployment, "ReplicaSetCreateError", &message);
     let condition =
-        status::condition("Progressing", "False", "ReplicaSetCreateError", message, ctx.now());
+        conditions::condition("Progressing", "False", "ReplicaSetCreateError", message, ctx.now());
     let error = Error::Request { action: "create the new replica set", source };
     Ok(Some(Failed { condition, error }))
 }

@@ -1,6 +1,6 @@
 //! Plans the next step of a rollout, as a pure function.
 
-use super::{sets, status};
+use super::{conditions, sets};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentCondition, DeploymentSpec, ReplicaSet};
 use std::sync::Arc;
@@ -96,17 +96,18 @@ impl Step<'_> {
     }
 
     fn set_condition(&mut self, status: &str, reason: &str, message: String) {
-        let condition = status::condition("Progressing", status, reason, message, self.now);
-        self.plan.conditions = status::set(std::mem::take(&mut self.plan.conditions), condition);
+        let condition = conditions::condition("Progressing", status, reason, message, self.now);
+        self.plan.conditions =
+            conditions::set(std::mem::take(&mut self.plan.conditions), condition);
     }
 
     /// Sets the condition of a paused or resumed Deployment: paused time doesn't count for the
     /// progress deadline.
     fn set_paused_condition(&mut self) {
-        if !status::has_deadline(self.spec) {
+        if !conditions::has_deadline(self.spec) {
             return;
         }
-        let current = status::find(&self.plan.conditions, "Progressing");
+        let current = conditions::find(&self.plan.conditions, "Progressing");
         let reason = current.and_then(|one| one.reason.clone()).unwrap_or_default();
         let paused = self.spec.paused == Some(true);
         if reason == "ProgressDeadlineExceeded" || paused == (reason == "DeploymentPaused") {
@@ -130,7 +131,7 @@ impl Step<'_> {
     /// given.
     fn sync_new(&mut self, create: Option<i32>) {
         let highest = self.plan.old.iter().map(sets::revision).max().unwrap_or(0);
-        let deadline = status::has_deadline(self.spec);
+        let deadline = conditions::has_deadline(self.spec);
         if let Some(new) = &mut self.plan.new {
             let mut changed = sets::annotate(new, self.deployment, highest + 1);
             if new.spec.min_ready_seconds != self.spec.min_ready_seconds {
@@ -142,7 +143,7 @@ impl Step<'_> {
             }
             let name = new.metadata.name.clone().unwrap_or_default();
             let revision = sets::revision(new);
-            if deadline && status::find(&self.plan.conditions, "Progressing").is_none() {
+            if deadline && conditions::find(&self.plan.conditions, "Progressing").is_none() {
                 let message = format!("Found new replica set \"{name}\"");
                 self.set_condition("True", "FoundNewReplicaSet", message);
             }
@@ -240,7 +241,7 @@ impl Step<'_> {
         if self.resize(None, size) || self.scale_down_old() {
             return;
         }
-        if status::is_complete(self.deployment, self.deployment.status.as_ref()) {
+        if conditions::is_complete(self.deployment, self.deployment.status.as_ref()) {
             self.clean_up();
         }
     }
@@ -303,7 +304,7 @@ impl Step<'_> {
         }
         let wanted = self.wanted();
         if !self.resize(None, wanted)
-            && status::is_complete(self.deployment, self.deployment.status.as_ref())
+            && conditions::is_complete(self.deployment, self.deployment.status.as_ref())
         {
             self.clean_up();
         }

@@ -12,9 +12,9 @@ mod plan;
 use super::history::{self, Revisioned, Updated};
 use crate::{
     adoption,
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     owners, pods,
     watch::Watch,
 };

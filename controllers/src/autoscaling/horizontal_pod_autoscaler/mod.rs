@@ -25,9 +25,10 @@ mod target;
 
 use crate::{
     config::Autoscaling,
+    controller::{Controller, Mode, ReconcileFuture},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
-    manager::{self, Controller, Mode},
+    manager,
     watch::Watch,
 };
 use api::{quantity::Quantity, selector::Labels};
@@ -82,7 +83,7 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     }
     let workers = ctx.config.autoscaling.concurrent_syncs;
     let controller = Arc::new(Autoscaler::new(ctx.clone()));
-    let reconcile = move |_, key| -> manager::ReconcileFuture {
+    let reconcile = move |_, key| -> ReconcileFuture {
         let controller = controller.clone();
         Box::pin(async move { Ok(controller.reconcile(&key).await) })
     };

@@ -6,9 +6,9 @@
 
 use super::job;
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, controller_of, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     owners,
     watch::Watch,
 };

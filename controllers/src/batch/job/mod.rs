@@ -17,9 +17,9 @@ mod policy;
 
 use crate::{
     adoption,
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     owners, parallel, pods,
     watch::Watch,
 };

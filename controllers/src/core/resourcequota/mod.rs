@@ -8,9 +8,9 @@
 mod usage;
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::Error,
-    manager::{Controller, Mode},
     pods, served,
     watch::Watch,
 };

@@ -23,9 +23,9 @@ use super::{
     taint_eviction, taints,
 };
 use crate::{
+    controller::{Controller, Mode},
     ctx::Ctx,
     error::{Context, Error},
-    manager::{Controller, Mode},
     parallel, pods,
     watch::Watch,
 };

@@ -8,9 +8,9 @@
 mod fit;
 
 use crate::{
+    controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
     error::{Context, Error},
-    manager::{Controller, Mode},
     watch::Watch,
 };
 use k8s_openapi::{

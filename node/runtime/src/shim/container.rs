@@ -3,10 +3,7 @@
 use super::output::Output;
 use super::process::Process;
 use super::pty::{Pty, Slave};
-use super::{
-    CreateResult, EXIT_FILE, PROCESS_FILE, ProcessRecord, SETTINGS_FILE, Settings, lease_watchdog,
-    now_nanos, report, server,
-};
+use super::{EXIT_FILE, PROCESS_FILE, ProcessRecord, Settings, now_nanos};
 use crate::log::Stream;
 use crate::oci::{CREATE_FAILED_EXIT_CODE, cli::Cli};
 use crate::{Exit, cgroup, image, signal as signals};
@@ -23,7 +20,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::unix::pipe;
 use tokio::process::Child;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
@@ -75,34 +71,9 @@ pub(super) enum Input {
     Terminal(Pty),
 }
 
-/// Runs the container of a directory until it has exited and is deleted.
-pub(super) async fn run(dir: &Path) -> io::Result<()> {
-    let settings: Settings = serde_json::from_slice(&std::fs::read(dir.join(SETTINGS_FILE))?)?;
-    let listener = server::bind(dir)?;
-    let mut children = signal(SignalKind::child())?;
-    let (container, slave, sources) = prepare(dir, settings).await?;
-    let container = Arc::new(container);
-    lease_watchdog::start(&container)?;
-    report(&CreateResult::Created);
-    stdx::task::spawn("serve", server::serve(listener, container.clone(), slave));
-    let readers = sources.into_iter().map(|source| container.clone().spawn_reader(source));
-    let readers = readers.collect();
-    let exit = loop {
-        if let Some(exit) = container.reap() {
-            break exit;
-        }
-        tokio::select! {
-            _ = children.recv() => {}
-            () = container.exited.notified() => {}
-        }
-    };
-    container.finish(exit, readers).await;
-    Ok(())
-}
-
 /// Creates the container. With a terminal only that is created, because the OCI runtime creates and
 /// starts such a container in one step.
-async fn prepare(
+pub(super) async fn prepare(
     dir: &Path,
     settings: Settings,
 ) -> io::Result<(Container, Option<Slave>, Vec<OutputSource>)> {
@@ -152,7 +123,7 @@ async fn prepare(
 }
 
 /// An output stream of the process.
-enum OutputSource {
+pub(super) enum OutputSource {
     Pipe(Stream, pipe::Receiver),
     Terminal(Pty),
 }
@@ -170,6 +141,26 @@ fn read_pid(path: &Path) -> io::Result<i32> {
 }
 
 impl Container {
+    /// Reads the output until the container has exited, and deletes it. `children` receives `SIGCHLD`.
+    pub(super) async fn supervise(
+        self: Arc<Self>,
+        sources: Vec<OutputSource>,
+        mut children: tokio::signal::unix::Signal,
+    ) {
+        let readers = sources.into_iter().map(|source| self.clone().spawn_reader(source));
+        let readers = readers.collect();
+        let exit = loop {
+            if let Some(exit) = self.reap() {
+                break exit;
+            }
+            tokio::select! {
+                _ = children.recv() => {}
+                () = self.exited.notified() => {}
+            }
+        };
+        self.finish(exit, readers).await;
+    }
+
     /// Starts the process. `slave` is the terminal, which is available only once.
     pub(super) async fn start(self: &Arc<Self>, slave: Option<Slave>) -> io::Result<()> {
         if self.lease_lost.load(Ordering::Relaxed) {

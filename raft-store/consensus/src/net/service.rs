@@ -12,10 +12,10 @@ use tower::ServiceExt;
 
 use super::{link::MAX_MESSAGE_BYTES, requests};
 use crate::{
-    adapter::{Snapshot, blocking},
+    adapter::Snapshot,
     components::Components,
     net::link::check_headers,
-    snapshot::Receiver,
+    snapshot::{Receiver, blocking},
     types::{SnapshotMeta, Vote},
     wire,
 };

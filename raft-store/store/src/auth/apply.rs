@@ -3,7 +3,7 @@
 use proto::etcdserverpb::InternalRaftRequest;
 
 use super::{Auth, AuthError, TokenChange, store::is_passwordless, tokens};
-use crate::{proposals::Applied, state::write::Writer};
+use crate::{pending::Applied, state::write::Writer};
 
 /// Whether a request needs the role root.
 pub(crate) fn needs_admin(request: &InternalRaftRequest) -> bool {

@@ -8,7 +8,8 @@ use proto::etcdserverpb::{AuthenticateRequest, InternalAuthenticateRequest, Inte
 use super::{AuthError, Identity, Passwords, store::is_passwordless};
 use crate::{
     Error,
-    proposals::{Applied, Proposer, mismatched_result},
+    pending::Applied,
+    proposals::{Proposer, mismatched_result},
     read_barrier::ReadBarrier,
     state_machine::Machine,
 };

@@ -9,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{Access, AuthError, Identity};
-use crate::{Error, Handle, proposals::Applied, state::State};
+use crate::{Error, Handle, pending::Applied, state::State};
 
 /// Caller of a [`Handle`].
 #[derive(Debug, Clone, Default)]

@@ -16,7 +16,7 @@ use tonic::Code;
 use super::{Auth, AuthError, Identity};
 use crate::{
     Error,
-    proposals::Applied,
+    pending::Applied,
     state::{State, tests::Fixture},
 };
 

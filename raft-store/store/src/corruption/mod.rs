@@ -21,12 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use crate::{
-    Error,
-    hash::{self, KvHash},
-    proposals::Proposer,
-    state::CurrentState,
-};
+use crate::{Error, compaction_hashes::KvHash, hash, proposals::Proposer, state::CurrentState};
 
 /// Time for the other members to respond when this one starts.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);

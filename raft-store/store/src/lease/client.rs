@@ -14,11 +14,9 @@ use super::lessor::{renew_request, time_to_live_request};
 use crate::{
     Error,
     auth::Identity,
-    proposals::{Applied, Proposer, mismatched_result},
+    pending::Applied,
+    proposals::{Proposer, mismatched_result},
 };
-
-/// Longest lease, in seconds; etcd's limit.
-pub(crate) const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
 /// Grants, revokes and renews leases, on any member.
 pub(crate) struct LeaseClient {

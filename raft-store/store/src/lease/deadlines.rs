@@ -8,7 +8,8 @@ use std::{
 use proto::etcdserverpb::LeaseCheckpoint;
 use tokio::time::Instant;
 
-use super::client::MAX_TTL_SECONDS;
+/// Longest lease, in seconds; etcd's limit.
+pub(crate) const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
 #[derive(Debug, Clone, Copy)]
 struct Deadline {

@@ -11,5 +11,6 @@ mod deadlines;
 pub(crate) mod expiry;
 mod lessor;
 
-pub(crate) use client::{LeaseClient, MAX_TTL_SECONDS};
+pub(crate) use self::deadlines::MAX_TTL_SECONDS;
+pub(crate) use client::LeaseClient;
 pub(crate) use lessor::Lessor;

@@ -41,7 +41,7 @@ use proto::{
     membershippb::Attributes,
 };
 
-use crate::{auth::Auth, hash::CompactionHashes};
+use crate::{auth::Auth, compaction_hashes::CompactionHashes};
 use alarms::Alarms;
 use digest::Digest;
 use disk::Disk;

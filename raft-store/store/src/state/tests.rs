@@ -21,7 +21,7 @@ use proto::{
 
 use super::{Rev, State, compaction, read, write::Failure, write::Writer};
 use crate::{
-    Error, apply, hash, memory_budget::MemoryReservation, proposals::Applied, watch::EventBatch,
+    Error, apply, hash, memory_budget::MemoryReservation, pending::Applied, watch::EventBatch,
 };
 
 type Results = Vec<Result<Applied, Error>>;

@@ -5,7 +5,6 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
     sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -59,7 +58,7 @@ pub(super) fn hash_kv(handle: &Handle, revision: i64) -> (u32, i64) {
 
 /// Value of a counter or gauge without labels.
 pub(super) fn metric(handle: &Handle, name: &str) -> u64 {
-    let text = metrics::text(&handle.inner);
+    let text = metrics::exposition::text(&handle.inner);
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap_or_else(|| panic!("no metric {name}")).parse().unwrap()
 }

@@ -14,7 +14,7 @@ use crate::metrics::{
 async fn every_metric_of_etcd_is_served_or_missing_for_a_reason() {
     let cluster = Cluster::start(1).await;
     let handle = cluster.handle(cluster.leader().await);
-    let text = metrics::text(&handle.inner);
+    let text = metrics::exposition::text(&handle.inner);
     let is_served = |name: &str| text.contains(&format!("# TYPE {name} "));
     let has_reason = |name: &str| MISSING.iter().any(|(known, _)| *known == name);
     let missing: Vec<_> =
@@ -39,7 +39,7 @@ async fn requests_keys_leases_and_fsyncs_are_counted() {
     handle.lease_grant(100, 7).await.unwrap();
     handle.lease_keep_alive(7).await.unwrap();
     handle.lease_revoke(7).await.unwrap();
-    let text = metrics::text(&handle.inner);
+    let text = metrics::exposition::text(&handle.inner);
     let samples: BTreeMap<&str, &str> =
         text.lines().filter_map(|line| line.rsplit_once(' ')).collect();
     let put = r#"grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary""#;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::configuration::{ClaimMappings, JwtAuthenticator, Mapping};
 use super::expressions::{text, texts};
 use super::validation::Expressions;
-use crate::access::authenticate::CREDENTIAL_ID;
+use crate::access::authenticator::CREDENTIAL_ID;
 use crate::identity::UserInfo;
 
 /// Converts the claims of a verified token and applies all validation rules.

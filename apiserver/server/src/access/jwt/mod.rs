@@ -20,7 +20,7 @@ use stdx::reload::Reload;
 use self::configuration::{AuthenticationConfiguration, JwtAuthenticator};
 use self::keys::Keys;
 use self::validation::{Expressions, validate};
-use super::authenticate::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
 use super::configuration::{Config, Issuers};
 use crate::error::Error;

@@ -29,7 +29,12 @@ impl Strategy for ConfigMap {
 }
 
 /// Rejects changes of an object marked `immutable`, and removing the mark.
-pub fn check_immutable(new: &Value, old: &Value, keys: &[&str], errors: &mut Vec<FieldError>) {
+pub(crate) fn check_immutable(
+    new: &Value,
+    old: &Value,
+    keys: &[&str],
+    errors: &mut Vec<FieldError>,
+) {
     if !fields::flag(old, "/immutable") {
         return;
     }

@@ -54,7 +54,7 @@ impl Strategy for Secret {
 }
 
 /// Merges `stringData` into `data`.
-pub fn merge_string_data(object: &mut Value) {
+pub(crate) fn merge_string_data(object: &mut Value) {
     let Some(Value::Object(strings)) = fields::remove(object, "/stringData") else { return };
     for (key, value) in strings {
         let text = value.as_str().unwrap_or_default();
@@ -68,7 +68,7 @@ pub fn merge_string_data(object: &mut Value) {
 }
 
 /// Total size of a map's values in bytes, after base64 decoding if `encoded`.
-pub fn data_bytes(object: &Value, path: &str, encoded: bool) -> usize {
+pub(crate) fn data_bytes(object: &Value, path: &str, encoded: bool) -> usize {
     let map = object.pointer(path).and_then(Value::as_object);
     let lengths = map.into_iter().flatten().map(|(_, value)| value.as_str().map_or(0, str::len));
     let total: usize = lengths.sum();

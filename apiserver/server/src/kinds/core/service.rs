@@ -2,7 +2,7 @@
 //! none can leak or have two owners.
 
 mod addresses;
-pub use self::addresses::first_address;
+pub(crate) use self::addresses::first_address;
 mod ports;
 
 use api::status::{FieldError, Status};

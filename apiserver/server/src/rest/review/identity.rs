@@ -4,7 +4,7 @@ use api::status::Status;
 use serde_json::{Map, Value, json};
 
 use super::answered;
-use crate::access::authenticate::{Refused, Reviewed};
+use crate::access::{authenticate::Refused, authenticator::Reviewed};
 use crate::fields;
 use crate::rest::Call;
 

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-use super::shared::{Include, Key, SharedEvents};
+use super::shared::{Include, Key, Kind, SharedEvents};
 use crate::document;
 use crate::kind;
 use crate::negotiate::{Encoding, Form, Shape};
@@ -16,24 +16,6 @@ use crate::respond::{self, stored_protobuf};
 use crate::storage::Event;
 
 const INITIAL_END: &str = "k8s.io/initial-events-end";
-
-/// Type of a watch event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
-    Added,
-    Modified,
-    Deleted,
-}
-
-impl Kind {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Added => "ADDED",
-            Self::Modified => "MODIFIED",
-            Self::Deleted => "DELETED",
-        }
-    }
-}
 
 /// Encoder of one watch.
 pub(super) struct Encoder {

@@ -10,7 +10,6 @@ use serde_json::Value;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use super::encode::Kind;
 use crate::negotiate::{Encoding, Shape};
 
 /// Slots for encoded events.
@@ -92,6 +91,24 @@ impl SharedEvents {
         let bytes = encode();
         *self.slots[at].lock() = Some((key, bytes.clone()));
         bytes
+    }
+}
+
+/// Type of a watch event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Kind {
+    Added,
+    Modified,
+    Deleted,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Added => "ADDED",
+            Self::Modified => "MODIFIED",
+            Self::Deleted => "DELETED",
+        }
     }
 }
 

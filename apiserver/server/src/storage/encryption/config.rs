@@ -2,22 +2,18 @@
 
 use api::facts::registry;
 use api::status::FieldError;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
 
+use super::file::{File, ProviderConfig};
 use super::kms::Kms;
-use super::providers::{Cipher, Key, Provider, Providers};
+use super::providers::{Provider, Providers};
 use super::validation::validate;
 use crate::configuration_file::{GROUP, Kind, decode};
 use crate::storage::keys;
 
 const KIND: Kind = Kind { group: GROUP, versions: &["v1"], kind: "EncryptionConfiguration" };
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Key prefix of all objects.
 const OBJECTS: &str = "/registry/";
 
@@ -52,62 +48,6 @@ struct Rule {
     /// Plural name, or `*`.
     resource: String,
     providers: Providers,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct File {
-    #[serde(default)]
-    pub resources: Vec<ResourceConfig>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct ResourceConfig {
-    #[serde(default)]
-    pub resources: Vec<String>,
-    #[serde(default)]
-    pub providers: Vec<ProviderConfig>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct ProviderConfig {
-    pub aesgcm: Option<KeysConfig>,
-    pub aescbc: Option<KeysConfig>,
-    pub secretbox: Option<KeysConfig>,
-    pub identity: Option<IdentityConfig>,
-    pub kms: Option<KmsConfig>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct IdentityConfig {}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct KeysConfig {
-    #[serde(default)]
-    pub keys: Vec<KeyConfig>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct KeyConfig {
-    pub name: String,
-    pub secret: String,
-}
-
-impl std::fmt::Debug for KeyConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Name: {}, Secret: [REDACTED]", self.name)
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct KmsConfig {
-    pub api_version: String,
-    pub name: String,
-    pub cachesize: Option<i32>,
-    pub endpoint: String,
-    pub timeout: Option<String>,
 }
 
 impl Rules {
@@ -212,54 +152,10 @@ fn resource_of(path: &str) -> (&str, &str) {
     folder(first).or_else(|| folder(&format!("{first}/{second}"))).unwrap_or(("", first))
 }
 
-impl ProviderConfig {
-    /// Number of providers in this element; one is valid.
-    pub(super) fn count(&self) -> usize {
-        let keys = [&self.aesgcm, &self.aescbc, &self.secretbox];
-        keys.iter().filter(|one| one.is_some()).count()
-            + usize::from(self.identity.is_some())
-            + usize::from(self.kms.is_some())
-    }
-
-    /// Cipher with its keys.
-    pub(super) fn keys(&self) -> Option<(Cipher, &'static str, &KeysConfig)> {
-        let rows = [
-            (Cipher::AesGcm, "aesgcm", &self.aesgcm),
-            (Cipher::AesCbc, "aescbc", &self.aescbc),
-            (Cipher::Secretbox, "secretbox", &self.secretbox),
-        ];
-        rows.into_iter().find_map(|(cipher, name, keys)| Some((cipher, name, keys.as_ref()?)))
-    }
-
-    fn provider(&self) -> Result<Provider, String> {
-        if let Some(kms) = &self.kms {
-            let socket = PathBuf::from(kms.socket().unwrap_or_default());
-            return Ok(Provider::Kms(Kms::new(&kms.name, socket, kms.timeout()?)));
-        }
-        let Some((cipher, _, config)) = self.keys() else { return Ok(Provider::Identity) };
-        let keys = config.keys.iter().map(|key| {
-            let secret = STANDARD.decode(&key.secret).map_err(|error| error.to_string())?;
-            Ok(Key { name: key.name.clone(), secret })
-        });
-        Ok(Provider::Keys(cipher, Arc::from(keys.collect::<Result<Vec<Key>, String>>()?)))
-    }
-}
-
-impl KmsConfig {
-    pub(super) fn timeout(&self) -> Result<Duration, String> {
-        self.timeout.as_deref().map_or(Ok(DEFAULT_TIMEOUT), stdx::go_duration::parse)
-    }
-
-    /// Path of the socket; an abstract name begins with `@`.
-    pub(super) fn socket(&self) -> Option<String> {
-        let path = self.endpoint.strip_prefix("unix://")?;
-        Some(path.strip_prefix("/@").map_or_else(|| path.to_owned(), |name| format!("\0{name}")))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::encryption::providers::Cipher;
 
     const HEAD: &str =
         "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n";

@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use self::proto::key_management_service_client::KeyManagementServiceClient;
 use self::proto::{DecryptRequest, EncryptRequest, EncryptedDekSourceType, EncryptedObject};
-use super::providers::{open_gcm, seal_gcm};
+use super::gcm::{open_gcm, seal_gcm};
 
 /// Messages, client and server, generated from `protos/kms.proto`.
 #[allow(clippy::all, clippy::pedantic, unreachable_pub, dead_code, reason = "generated")]

@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::collections::BTreeSet;
 
-use super::config::{File, KeyConfig, KmsConfig, ProviderConfig};
+use super::file::{File, KeyConfig, KmsConfig, ProviderConfig};
 use super::providers::Cipher;
 
 const AES_KEY_SIZES: &[usize] = &[16, 24, 32];

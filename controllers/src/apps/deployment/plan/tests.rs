@@ -1,6 +1,7 @@
 //! Rollouts step by step, with a ReplicaSet controller that reacts at once.
 
 use super::*;
+use crate::apps::deployment::status;
 use crate::testing::object;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -115,7 +116,7 @@ fn a_rolling_update_respects_max_unavailable() {
     settle(&mut cluster, &mut one);
     assert_eq!(cluster.sizes(), [0, 3]);
     let status = one.status.clone().expect("status");
-    let progressing = status::find(status.conditions.as_deref().expect("some"), "Progressing");
+    let progressing = conditions::find(status.conditions.as_deref().expect("some"), "Progressing");
     let reason = progressing.and_then(|one| one.reason.as_deref());
     assert_eq!(reason, Some("NewReplicaSetAvailable"));
     let annotations = one.metadata.annotations.expect("some");

@@ -173,7 +173,7 @@ fn nth(first: IpAddr, n: u128) -> IpAddr {
 }
 
 /// First usable address: the cluster IP of the Service `default/kubernetes`.
-pub fn first_address(range: IpNet) -> IpAddr {
+pub(crate) fn first_address(range: IpNet) -> IpAddr {
     usable(range).0
 }
 

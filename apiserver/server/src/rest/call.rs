@@ -1,0 +1,159 @@
+//! A request for a resource as the verbs get it, and their result.
+
+use api::status::Status;
+use bytes::Bytes;
+use http::{HeaderMap, header};
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::sync::{Arc, atomic::AtomicBool};
+use stdx::serve::Body;
+
+use crate::{
+    conversion, document, identity::UserInfo, kind::Kind, negotiate::Form,
+    request_info::RequestInfo, server::Server, storage::Item, strategy::Ctx,
+};
+
+/// Authorized request for a resource.
+pub struct Call {
+    pub server: Arc<Server>,
+    pub info: RequestInfo,
+    pub kind: Arc<Kind>,
+    /// Authenticated user.
+    pub user: UserInfo,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+    /// Negotiated representation of the response.
+    pub form: Form,
+    /// Warnings for the client.
+    pub warnings: Mutex<Vec<String>>,
+    /// The request has committed a transaction.
+    pub has_written: AtomicBool,
+}
+
+/// Result of a verb.
+pub enum Payload {
+    /// Stored object.
+    Stored {
+        value: Bytes,
+        revision: i64,
+    },
+    Object(Value),
+    List(List),
+    Status(Box<Status>),
+    /// Streamed body.
+    Stream(Body),
+    Empty,
+}
+
+/// List of stored objects.
+#[derive(Default)]
+pub struct List {
+    /// Stored bytes with revisions.
+    pub items: Vec<(Bytes, i64)>,
+    /// `metadata.resourceVersion`
+    pub revision: i64,
+    /// `metadata.continue`
+    pub continue_token: String,
+    /// `metadata.remainingItemCount`
+    pub remaining: Option<usize>,
+}
+
+/// Result of a verb with its HTTP status.
+pub struct Answer {
+    pub code: u16,
+    pub payload: Payload,
+}
+
+impl Answer {
+    pub fn object(value: Value) -> Self {
+        Self { code: 200, payload: Payload::Object(value) }
+    }
+
+    pub fn stored(value: Bytes, revision: i64) -> Self {
+        Self { code: 200, payload: Payload::Stored { value, revision } }
+    }
+
+    pub fn code(mut self, code: u16) -> Self {
+        self.code = code;
+        self
+    }
+}
+
+impl Call {
+    /// Context for strategies.
+    pub fn ctx(&self, dry_run: bool) -> Ctx<'_> {
+        Ctx {
+            server: &self.server,
+            kind: &self.kind,
+            user: &self.user,
+            subresource: &self.info.subresource,
+            headers: &self.headers,
+            dry_run,
+        }
+    }
+
+    /// Derives a request of the same user for another kind or object.
+    pub fn derived(&self, kind: Arc<Kind>, info: RequestInfo) -> Self {
+        Self {
+            server: self.server.clone(),
+            info,
+            kind,
+            user: self.user.clone(),
+            headers: self.headers.clone(),
+            body: self.body.clone(),
+            form: self.form,
+            warnings: Mutex::default(),
+            has_written: AtomicBool::default(),
+        }
+    }
+
+    /// Adds a `Warning` header to the response.
+    pub fn warn(&self, text: impl Into<String>) {
+        let text = text.into();
+        let mut warnings = self.warnings.lock();
+        if !warnings.contains(&text) {
+            warnings.push(text);
+        }
+    }
+
+    pub fn user_agent(&self) -> &str {
+        self.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("")
+    }
+
+    /// Decodes a stored object, converted to the version of this request.
+    pub async fn decode(&self, item: &Item) -> Result<Value, Status> {
+        let object = document::decode(&item.value, item.revision);
+        let object = object.map_err(|error| Status::internal(&error.to_string()))?;
+        match &self.kind.converter {
+            Some(converter) if !converter.is_current(&self.kind, &item.value, item.revision) => {
+                conversion::object_to(&self.kind, object).await
+            }
+            _ => Ok(object),
+        }
+    }
+
+    /// Decodes an object if there is one.
+    pub async fn decode_found(&self, item: Option<&Item>) -> Result<Option<Value>, Status> {
+        match item {
+            Some(item) => self.decode(item).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// 404 for the object of this request.
+    pub fn not_found(&self) -> Status {
+        let resource = &self.kind.resource;
+        Status::not_found(resource.group, resource.plural, &self.info.name)
+    }
+
+    /// Storage key of an object of this kind.
+    pub fn key(&self, namespace: &str, name: &str) -> Bytes {
+        let namespace = if self.kind.resource.namespaced { namespace } else { "" };
+        crate::storage::keys::object(&self.kind.folder, namespace, name)
+    }
+
+    /// Namespace of the request's objects; empty for cluster scope.
+    pub fn namespace(&self) -> &str {
+        if self.kind.resource.namespaced { &self.info.namespace } else { "" }
+    }
+}
