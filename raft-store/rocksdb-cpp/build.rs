@@ -33,7 +33,8 @@ const DEFINES: [&str; 10] = [
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
-    if env::var_os("ROCKSDB_LIB_DIR").is_none() {
+    // Clippy builds and runs this script apart from `cargo build`, and links nothing.
+    if cfg!(clippy) || env::var_os("ROCKSDB_LIB_DIR").is_none() {
         return;
     }
     let directory = |name: &str| PathBuf::from(env::var_os(name).expect("set by Cargo"));
