@@ -53,6 +53,17 @@ impl Matcher {
         })
     }
 
+    /// Reads `matchResources` of a policy's binding, where no rules mean all resources instead of none.
+    pub(crate) fn of_binding(spec: &Value) -> Result<Self, api::selector::Error> {
+        let mut matcher = Self::new(spec)?;
+        if matcher.rules.is_empty() {
+            matcher.rules.push(Rule::new(&serde_json::json!({
+                "operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"],
+            })));
+        }
+        Ok(matcher)
+    }
+
     /// Returns the kind as which the write is seen, which may be another version of the written one; `None` if the
     /// write does not match.
     pub async fn matches(
@@ -87,7 +98,7 @@ impl Matcher {
         if matches(own, &self.excluded) || others().any(|kind| matches(kind, &self.excluded)) {
             return None;
         }
-        if self.rules.is_empty() || matches(own, &self.rules) {
+        if matches(own, &self.rules) {
             return Some(own.clone());
         }
         others().find(|kind| matches(kind, &self.rules)).cloned()

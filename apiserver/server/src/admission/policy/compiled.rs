@@ -142,7 +142,7 @@ impl Binding {
         Ok(Self {
             name: fields::text(binding, "/metadata/name").to_owned(),
             policy: fields::text(spec, "/policyName").to_owned(),
-            matcher: field("matchResources").map(Matcher::new).transpose()?,
+            matcher: field("matchResources").map(Matcher::of_binding).transpose()?,
             params: field("paramRef").cloned(),
             denies: actions.contains(&"Deny"),
             warns: actions.contains(&"Warn"),
