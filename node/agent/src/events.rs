@@ -2,7 +2,7 @@
 
 use crate::pod::spec::ContainerKind;
 use client::events::{Recorder, Type};
-use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim, Pod};
 
 /// Records events in the name of the node's kubelet. Clones share one queue.
 #[derive(Clone)]
@@ -16,6 +16,17 @@ impl Events {
     /// Records an event about a Pod.
     pub(crate) fn pod(&self, pod: &Pod, type_: Type, reason: &str, note: &str) {
         self.0.about(pod, type_, reason, note, "");
+    }
+
+    /// Records an event about a claim.
+    pub(crate) fn claim(
+        &self,
+        claim: &PersistentVolumeClaim,
+        type_: Type,
+        reason: &str,
+        note: &str,
+    ) {
+        self.0.about(claim, type_, reason, note, "");
     }
 
     /// Records an event about a container of a Pod.

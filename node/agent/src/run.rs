@@ -223,7 +223,8 @@ async fn run_pods(ctx: &Arc<Ctx>, workers: &Arc<PodWorkers>, pods: &Informer<Pod
     tokio::join!(
         static_pods.run(),
         eviction::run(ctx, manager),
-        csi::unmount_orphans(ctx, manager)
+        csi::unmount_orphans(ctx, manager),
+        csi::expansion::run(ctx, manager)
     );
 }
 

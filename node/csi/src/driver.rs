@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::net::UnixStream;
+use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::pb::node_client::NodeClient;
@@ -26,8 +27,38 @@ pub enum Error {
     Call(#[from] tonic::Status),
 }
 
+/// Meaning of a failed call for its repetition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// The operation may still be running.
+    Uncertain,
+    /// The volume's state forbids the operation, as a mount does with offline expansion.
+    Precondition,
+    /// The operation can't succeed with these arguments.
+    Infeasible,
+    /// The operation has ended, and may succeed another time.
+    Final,
+}
+
+impl Error {
+    /// Classifies the error by its gRPC code, as the kubelet does.
+    pub fn failure(&self) -> Failure {
+        let Self::Call(status) = self else { return Failure::Uncertain };
+        match status.code() {
+            Code::Cancelled
+            | Code::DeadlineExceeded
+            | Code::Unavailable
+            | Code::ResourceExhausted
+            | Code::Aborted => Failure::Uncertain,
+            Code::FailedPrecondition => Failure::Precondition,
+            Code::InvalidArgument | Code::OutOfRange | Code::NotFound => Failure::Infeasible,
+            _ => Failure::Final,
+        }
+    }
+}
+
 /// Name of a gRPC code, as Go prints it in errors that users search for.
-fn code_name(code: tonic::Code) -> String {
+fn code_name(code: Code) -> String {
     format!("{code:?}")
 }
 

@@ -12,8 +12,10 @@
 
 mod attachment;
 pub(crate) mod drivers;
+pub(crate) mod expansion;
 mod pod_context;
 mod published;
+mod resize_status;
 mod volumes_in_use;
 
 use super::{mount, ownership};
@@ -23,7 +25,8 @@ use crate::pod::manager::PodManager;
 use crate::pod::{security_context, spec};
 use csi::{Access, Driver};
 use k8s_openapi::api::core::v1::{
-    CSIVolumeSource, PersistentVolume, Pod, Secret, SecretReference, Volume,
+    CSIPersistentVolumeSource, CSIVolumeSource, PersistentVolume, PersistentVolumeSpec, Pod,
+    Secret, SecretReference, Volume,
 };
 use k8s_openapi::api::storage::v1::CSIDriver;
 use published::{LifecycleMode, Published};
@@ -47,15 +50,43 @@ pub(crate) async fn mount_persistent(
     volume: &PersistentVolume,
     (at, read_only): (&Path, bool),
 ) -> Result<()> {
-    let Some(spec) = &volume.spec else { return Ok(()) };
-    let Some(source) = &spec.csi else { return Ok(()) };
+    let (_, source) = source(volume)?;
+    let mut mount = persistent(ctx, pod, volume, (at, read_only)).await?;
+    let _guard = ctx.csi.lock(&mount.record).await;
+    published::record(&mount.dir(), &mount.record)?;
+    if mount.settings.spec.attach_required != Some(false) {
+        ctx.csi.volumes_in_use.report(&mount.record).await?;
+        mount.volume.publish_context =
+            attachment::wait(ctx, &mount.record.spec_volume_id, source).await?;
+    }
+    mount.stage(source.node_stage_secret_ref.as_ref()).await?;
+    mount.publish(source.node_publish_secret_ref.as_ref()).await?;
+    expansion::expand(&mount, volume).await?;
+    mount.bind()
+}
+
+fn source(
+    volume: &PersistentVolume,
+) -> Result<(&PersistentVolumeSpec, &CSIPersistentVolumeSource)> {
+    let found = volume.spec.as_ref().and_then(|spec| Some((spec, spec.csi.as_ref()?)));
+    found.ok_or_else(|| Error::Pod("the PersistentVolume has no CSI driver".into()))
+}
+
+/// Finds the driver of a PersistentVolume, and the arguments of its calls.
+async fn persistent<'a>(
+    ctx: &'a Ctx,
+    pod: &'a Pod,
+    volume: &PersistentVolume,
+    (at, read_only): (&'a Path, bool),
+) -> Result<VolumeMount<'a>> {
+    let (spec, source) = source(volume)?;
     let name = volume.metadata.name.clone().unwrap_or_default();
     let settings = find_settings(ctx, &source.driver).await?;
     let driver = ctx.csi.find(&source.driver);
     let driver = driver.map_err(|error| failed("MountVolume.MountDevice", &name, &error.text()))?;
     let read_only = read_only || source.read_only == Some(true);
     let modes = spec.access_modes.clone().unwrap_or_default();
-    let mut mount = VolumeMount {
+    Ok(VolumeMount {
         record: record(ctx, (&source.driver, &source.volume_handle), &name),
         volume: csi::Volume {
             id: source.volume_handle.clone(),
@@ -77,16 +108,7 @@ pub(crate) async fn mount_persistent(
         driver,
         at,
         read_only,
-    };
-    let _guard = ctx.csi.lock(&mount.record).await;
-    published::record(&mount.dir(), &mount.record)?;
-    if mount.settings.spec.attach_required != Some(false) {
-        ctx.csi.volumes_in_use.report(&mount.record).await?;
-        mount.volume.publish_context = attachment::wait(ctx, &name, source).await?;
-    }
-    mount.stage(source.node_stage_secret_ref.as_ref()).await?;
-    mount.publish(source.node_publish_secret_ref.as_ref()).await?;
-    mount.bind()
+    })
 }
 
 /// Mounts an inline volume of a Pod at `at`. Returns whether its driver wants to publish it again
@@ -188,7 +210,11 @@ async fn unmount_one(ctx: &Ctx, dir: &Path, record: &Published) -> Result<()> {
     let staging = record.staging(&ctx.config);
     // A mount whose server is gone exists, too, though it can't be examined.
     let is_staged = record.is_persistent() && !matches!(staging.try_exists(), Ok(false));
-    if is_staged && !published::is_used_elsewhere(&ctx.config, dir, record)? {
+    let is_last = !published::is_used_elsewhere(&ctx.config, dir, record)?;
+    if is_last {
+        ctx.csi.expandable.lock().remove(&record.unique_name());
+    }
+    if is_staged && is_last {
         if driver.stages() {
             driver.unstage(id, &staging).await.map_err(call_error)?;
         }

@@ -1,8 +1,9 @@
-//! Restricts writes of node agents to objects of their own node: Node, Lease, CSINode, ResourceSlices and Pods.
+//! Restricts writes of node agents to objects of their own node: Node, Lease, CSINode, ResourceSlices, Pods and claims.
 //!
 //! The [node authorizer](crate::access::node) has already limited the resources; this plugin limits objects and
 //! fields.
 
+mod claim;
 mod node;
 mod pod;
 mod token;
@@ -34,6 +35,7 @@ impl Plugin for NodeRestriction {
             ("", "pods", Subresource::Eviction) => pod::check_eviction(review, node).await?,
             ("", "pods", _) => pod::check(review, node, object).await?,
             ("", "nodes", _) => node::check(review, node, object),
+            ("", "persistentvolumeclaims", _) => claim::check(review, node, object),
             ("", "serviceaccounts", Subresource::Token) => {
                 token::check(review, node, object).await?
             }

@@ -1,6 +1,7 @@
 //! Drivers that have registered with this node, and the node's CSINode object.
 
 use super::published::Published;
+use super::resize_status::Mounted;
 use super::volumes_in_use::VolumesInUse;
 use crate::config::Config;
 use crate::ctx::Ctx;
@@ -34,6 +35,8 @@ pub(crate) struct Drivers {
     connected: RwLock<BTreeMap<String, Driver>>,
     /// By volume: the interface wants one call at a time for each.
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// State of expandable volumes, by [`Published::unique_name`].
+    pub(super) expandable: Mutex<HashMap<String, Mounted>>,
     pub(crate) volumes_in_use: VolumesInUse,
 }
 
@@ -130,6 +133,18 @@ async fn connect(ctx: &Ctx, plugin: &Plugin) -> Result<(), String> {
 /// because volumes may refer to them.
 async fn write(ctx: &Ctx, name: &str, info: Option<&NodeInfo>) -> Result<()> {
     let node = ctx.client.get::<Node>("", &ctx.config.name).await?;
+    let annotation = node.metadata.annotations.as_ref().and_then(|all| all.get(NODE_ID));
+    let mut ids: BTreeMap<String, String> =
+        annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+    match info {
+        Some(info) => ids.insert(name.to_owned(), info.id.clone()),
+        None => ids.remove(name),
+    };
+    let ids = (!ids.is_empty()).then(|| json!(ids).to_string());
+    let labels = info.map(|info| info.topology.clone()).unwrap_or_default();
+    let patch = json!({"metadata": {"annotations": {NODE_ID: ids}, "labels": labels}});
+    ctx.client.patch::<Node>("", &ctx.config.name, Patch::Merge(patch)).await?;
+    // After the labels: provisioners expect those that the CSINode names.
     let mut attempt = 1;
     loop {
         match write_csi_node(ctx, &node, name, info).await {
@@ -141,17 +156,6 @@ async fn write(ctx: &Ctx, name: &str, info: Option<&NodeInfo>) -> Result<()> {
             written => break written?,
         }
     }
-    let annotation = node.metadata.annotations.unwrap_or_default().remove(NODE_ID);
-    let mut ids: BTreeMap<String, String> =
-        annotation.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-    match info {
-        Some(info) => ids.insert(name.to_owned(), info.id.clone()),
-        None => ids.remove(name),
-    };
-    let ids = (!ids.is_empty()).then(|| json!(ids).to_string());
-    let labels = info.map(|info| info.topology.clone()).unwrap_or_default();
-    let patch = json!({"metadata": {"annotations": {NODE_ID: ids}, "labels": labels}});
-    ctx.client.patch::<Node>("", &ctx.config.name, Patch::Merge(patch)).await?;
     Ok(())
 }
 
