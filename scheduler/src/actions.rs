@@ -5,7 +5,7 @@ use crate::{
     config::Config,
     pod_info::PodInfo,
     state::{Outcome, Shared},
-    volumes::{Plan, SELECTED_NODE, Volumes, annotation, is_bound},
+    volumes::{Plan, SELECTED_NODE, Volumes, is_bound, is_given_up},
 };
 use api::meta::now_rfc3339;
 use client::{Client, DeleteOptions, Patch, events, pod::condition_patch};
@@ -133,18 +133,16 @@ impl Actions {
         for claim in plan.claims() {
             let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
             let name = claim.metadata.name.as_deref().unwrap_or_default();
-            let mut was_selected = false;
+            let is_provisioned = plan.provision.iter().any(|one| Arc::ptr_eq(one, claim));
             loop {
                 let now = self.volumes.claim(namespace, name);
                 let now = now.ok_or_else(|| format!("claim {namespace}/{name} is gone"))?;
                 if is_bound(&now) {
                     break;
                 }
-                let selected = annotation(&now, SELECTED_NODE) == Some(node);
-                if was_selected && !selected {
+                if is_provisioned && is_given_up(claim, &now, node) {
                     return Err(format!("no volume could be made for {namespace}/{name}"));
                 }
-                was_selected |= selected;
                 if Instant::now() > end {
                     return Err(format!("claim {namespace}/{name} was not bound in time"));
                 }

@@ -23,7 +23,8 @@ pub(crate) enum Event<'a> {
     },
     /// Labels of a namespace changed.
     NamespaceChanged,
-    /// A PersistentVolumeClaim, PersistentVolume, StorageClass or CSINode changed.
+    /// A PersistentVolumeClaim, PersistentVolume, StorageClass, CSINode, CSIDriver or
+    /// CSIStorageCapacity changed.
     StorageChanged,
 }
 

@@ -1,12 +1,14 @@
 //! Claims and volumes as the scheduler sees them, and the writes that bind a Pod's claims on the
 //! selected node.
 
+pub(crate) mod capacity;
+
 use crate::{node_info::NodeInfo, pod_info::PodInfo, resources::whole};
 use client::selector::{NodeTerm, Selector};
 use client::{Informer, Informers};
 use k8s_openapi::api::{
     core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim},
-    storage::v1::{CSINode, StorageClass},
+    storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass},
 };
 use std::{collections::HashMap, sync::Arc};
 use stdx::Shutdown;
@@ -26,6 +28,10 @@ pub trait Volumes: Send + Sync {
     fn of_class(&self, class: &str) -> Vec<Arc<PersistentVolume>>;
     fn class(&self, name: &str) -> Option<Arc<StorageClass>>;
     fn drivers(&self, node: &str) -> Option<Arc<CSINode>>;
+    /// Free storage of a class; `None` unless its driver reports that (`storageCapacity`).
+    fn capacities(&self, _class: &StorageClass) -> Option<Vec<Arc<CSIStorageCapacity>>> {
+        None
+    }
 }
 
 /// Volumes that are reserved for claims which are not bound yet: claim by name of the volume.
@@ -36,13 +42,24 @@ pub(crate) struct FromInformers {
     volumes: Informer<PersistentVolume>,
     classes: Informer<StorageClass>,
     drivers: Informer<CSINode>,
+    driver_settings: Informer<CSIDriver>,
+    capacities: Informer<CSIStorageCapacity>,
 }
 
 impl FromInformers {
     pub(crate) fn new(informers: &Informers) -> Self {
         let volumes: Informer<PersistentVolume> = informers.of();
         volumes.index("class", |volume| vec![class_of_volume(volume).to_owned()]);
-        Self { claims: informers.of(), volumes, classes: informers.of(), drivers: informers.of() }
+        let capacities: Informer<CSIStorageCapacity> = informers.of();
+        capacities.index("class", |capacity| vec![capacity.storage_class_name.clone()]);
+        Self {
+            claims: informers.of(),
+            volumes,
+            classes: informers.of(),
+            drivers: informers.of(),
+            driver_settings: informers.of(),
+            capacities,
+        }
     }
 
     pub(crate) async fn synced(&self) {
@@ -50,6 +67,8 @@ impl FromInformers {
         self.volumes.synced().await;
         self.classes.synced().await;
         self.drivers.synced().await;
+        self.driver_settings.synced().await;
+        self.capacities.synced().await;
     }
 
     /// Calls `f` after every change.
@@ -58,11 +77,13 @@ impl FromInformers {
         shutdown: &Shutdown,
         f: impl Fn() + Clone + Send + Sync + 'static,
     ) {
-        let (one, two, three, four) = (f.clone(), f.clone(), f.clone(), f);
+        let [one, two, three, four, five, six] = std::array::from_fn(move |_| f.clone());
         self.claims.on_event_until(shutdown, move |_| one());
         self.volumes.on_event_until(shutdown, move |_| two());
         self.classes.on_event_until(shutdown, move |_| three());
         self.drivers.on_event_until(shutdown, move |_| four());
+        self.driver_settings.on_event_until(shutdown, move |_| five());
+        self.capacities.on_event_until(shutdown, move |_| six());
     }
 }
 
@@ -85,6 +106,12 @@ impl Volumes for FromInformers {
 
     fn drivers(&self, node: &str) -> Option<Arc<CSINode>> {
         self.drivers.get("", node)
+    }
+
+    fn capacities(&self, class: &StorageClass) -> Option<Vec<Arc<CSIStorageCapacity>>> {
+        let reports = self.driver_settings.get("", &class.provisioner)?.spec.storage_capacity?;
+        let name = class.metadata.name.as_deref()?;
+        reports.then(|| self.capacities.by_index("class", name))
     }
 }
 
@@ -188,6 +215,17 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     volume_name(claim).is_some() && annotation(claim, BIND_COMPLETED).is_some()
 }
 
+/// Whether the provisioner has given up a claim for which `node` was selected. The selection was
+/// written onto the version `planned`, so every other version is at least as new as that write.
+pub(crate) fn is_given_up(
+    planned: &PersistentVolumeClaim,
+    now: &PersistentVolumeClaim,
+    node: &str,
+) -> bool {
+    now.metadata.resource_version != planned.metadata.resource_version
+        && annotation(now, SELECTED_NODE) != Some(node)
+}
+
 pub(crate) fn annotation<'a>(claim: &'a PersistentVolumeClaim, name: &str) -> Option<&'a str> {
     claim.metadata.annotations.as_ref()?.get(name).map(String::as_str)
 }
@@ -213,7 +251,7 @@ fn waits_for_node(claim: &PersistentVolumeClaim, volumes: &dyn Volumes) -> bool 
 }
 
 /// Requested size in bytes.
-fn wanted_size(claim: &PersistentVolumeClaim) -> i64 {
+pub(crate) fn wanted_size(claim: &PersistentVolumeClaim) -> i64 {
     let resources = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let requests = resources.and_then(|resources| resources.requests.as_ref());
     requests.and_then(|requests| requests.get("storage")).map_or(0, whole)
@@ -256,7 +294,7 @@ fn is_reserved_for(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> 
     Some(by.name == meta.name && by.namespace == meta.namespace && same_uid)
 }
 
-fn size(volume: &PersistentVolume) -> i64 {
+pub(crate) fn size(volume: &PersistentVolume) -> i64 {
     let capacity = volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref());
     capacity.and_then(|capacity| capacity.get("storage")).map_or(0, whole)
 }

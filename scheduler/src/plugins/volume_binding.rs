@@ -1,23 +1,35 @@
-//! Rejects nodes on which the claims of a Pod aren't bound and can't be bound or provisioned.
+//! Rejects nodes on which the claims of a Pod aren't bound and can't be bound or provisioned, and
+//! prefers those on which they take the smallest share of the storage.
 
 use crate::{
     event::Event,
-    framework::{Plugin, PreFilter, Snapshot, Verdict},
+    framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
-    volumes::{Claims, Plan, SELECTED_NODE, annotation, class_of, find_volume, is_accessible},
+    volumes::{
+        Claims, Plan, SELECTED_NODE, annotation, capacity::Capacities, class_of, find_volume,
+        is_accessible, size, wanted_size,
+    },
 };
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
+use std::collections::HashMap;
 
 /// Provisioner of classes whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// Reason if no volume fits and none can be provisioned.
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
+/// Reason if the driver reports too little capacity.
+const NO_SPACE: &str = "node(s) did not have enough free storage";
 
 pub(crate) struct VolumeBinding;
 
 /// Writes that are necessary to use a node, or the reason why it can't be used.
-fn plan_claims(claims: &Claims, snapshot: &Snapshot, node: &NodeInfo) -> Result<Plan, Verdict> {
+fn plan_claims(
+    claims: &Claims,
+    capacities: &Capacities,
+    snapshot: &Snapshot,
+    node: &NodeInfo,
+) -> Result<Plan, Verdict> {
     for (_, volume) in &claims.bound {
         let Some(volume) = volume else {
             let reason =
@@ -46,8 +58,11 @@ fn plan_claims(claims: &Claims, snapshot: &Snapshot, node: &NodeInfo) -> Result<
         };
         match selected.is_none().then(found).flatten() {
             Some(volume) => plan.bind.push((volume, claim.clone())),
-            None if provisionable(claim, snapshot, node) => plan.provision.push(claim.clone()),
-            None => return Err(Verdict::unresolvable(NO_VOLUME)),
+            None if !provisionable(claim, snapshot, node) => {
+                return Err(Verdict::unresolvable(NO_VOLUME));
+            }
+            None if !capacities.fits(claim, node) => return Err(Verdict::unresolvable(NO_SPACE)),
+            None => plan.provision.push(claim.clone()),
         }
     }
     Ok(plan)
@@ -86,7 +101,40 @@ pub(crate) fn plan(pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Optio
         return Some(Plan::default());
     }
     let claims = Claims::look_up(pod, snapshot.volumes).ok()?;
-    plan_claims(&claims, snapshot, node).ok()
+    plan_claims(&claims, &Capacities::look_up(&claims, snapshot.volumes), snapshot, node).ok()
+}
+
+/// Scores by the share of storage that stays free, averaged over the classes: that of existing
+/// volumes if the Pod gets any, otherwise that of the drivers' pools.
+struct FreeShare<'a> {
+    claims: Claims,
+    capacities: Capacities,
+    snapshot: Snapshot<'a>,
+}
+
+impl Scorer for FreeShare<'_> {
+    fn score(&self, node: &NodeInfo) -> i64 {
+        let plan = plan_claims(&self.claims, &self.capacities, &self.snapshot, node);
+        let plan = plan.unwrap_or_default();
+        let mut classes: HashMap<&str, (i128, i128)> = HashMap::new();
+        for (volume, claim) in &plan.bind {
+            let (wanted, total) = classes.entry(class_of(claim)).or_default();
+            *wanted += i128::from(wanted_size(claim));
+            *total += i128::from(size(volume));
+        }
+        for claim in plan.provision.iter().filter(|_| plan.bind.is_empty()) {
+            let Some(free) = self.capacities.free_bytes(claim, node) else { continue };
+            let (wanted, total) = classes.entry(class_of(claim)).or_default();
+            *wanted += i128::from(wanted_size(claim));
+            *total = free.into();
+        }
+        let scores = classes.values().filter_map(|(wanted, total)| {
+            let used = (wanted * i128::from(MAX_SCORE)).checked_div(*total)?;
+            Some(MAX_SCORE - i64::try_from(used).ok()?.min(MAX_SCORE))
+        });
+        let count = i64::try_from(classes.len().max(1)).unwrap_or(1);
+        (scores.sum::<i64>() + count / 2) / count
+    }
 }
 
 impl Plugin for VolumeBinding {
@@ -102,13 +150,30 @@ impl Plugin for VolumeBinding {
             Ok(claims) => claims,
             Err(why) => return PreFilter::Reject(Verdict::Unresolvable(vec![why.into()])),
         };
+        let capacities = Capacities::look_up(&claims, snapshot.volumes);
         let snapshot = snapshot.clone();
         PreFilter::Check(Box::new(move |node: &NodeInfo| {
-            match plan_claims(&claims, &snapshot, node) {
+            match plan_claims(&claims, &capacities, &snapshot, node) {
                 Ok(_) => Verdict::Pass,
                 Err(verdict) => verdict,
             }
         }))
+    }
+
+    fn weight(&self) -> i64 {
+        1
+    }
+
+    fn pre_score<'a>(
+        &self,
+        pod: &'a PodInfo,
+        snapshot: &Snapshot<'a>,
+        _feasible: &[&'a NodeInfo],
+    ) -> Option<Box<dyn Scorer + 'a>> {
+        let claims = Claims::look_up(pod, snapshot.volumes).ok();
+        let claims = claims.filter(|claims| !claims.waiting.is_empty())?;
+        let capacities = Capacities::look_up(&claims, snapshot.volumes);
+        Some(Box::new(FreeShare { claims, capacities, snapshot: snapshot.clone() }))
     }
 
     fn queueing_hint(&self, event: &Event, _pod: &PodInfo) -> bool {

@@ -19,6 +19,7 @@ struct Shelf {
     volumes: Vec<Arc<PersistentVolume>>,
     classes: Vec<Arc<StorageClass>>,
     drivers: Vec<Arc<CSINode>>,
+    capacities: Option<Vec<Arc<CSIStorageCapacity>>>,
 }
 
 fn read<T: serde::de::DeserializeOwned>(value: Value) -> Arc<T> {
@@ -44,6 +45,10 @@ impl Volumes for Shelf {
 
     fn drivers(&self, node: &str) -> Option<Arc<CSINode>> {
         self.drivers.iter().find(|one| one.metadata.name.as_deref() == Some(node)).cloned()
+    }
+
+    fn capacities(&self, _class: &StorageClass) -> Option<Vec<Arc<CSIStorageCapacity>>> {
+        self.capacities.clone()
     }
 }
 
@@ -261,4 +266,52 @@ fn the_volume_limit_of_a_driver_is_respected() {
     assert_eq!(step(&mut state, &shelf), "nothing");
     state.queue.handle_event(&Event::StorageChanged, Instant::now());
     assert_ne!(step(&mut state, &shelf), "nothing");
+}
+
+/// Schedules a Pod with a claim of 2 GiB, whose driver reports these pools by node.
+fn decide_by_capacity(pools: &[(&str, Value)]) -> String {
+    let mut shelf = Shelf::default().class_of("disk").claim_of("data", "wait", "2Gi", &json!({}));
+    let pools = pools.iter().map(|(node, more)| {
+        let mut pool = json!({"storageClassName": "wait",
+            "nodeTopology": {"matchLabels": {"kubernetes.io/hostname": node}}});
+        merge(&mut pool, more);
+        read(pool)
+    });
+    shelf.capacities = Some(pools.collect());
+    decide(&shelf, &["n1", "n2"], using("p", &["data"]))
+}
+
+#[test]
+fn a_volume_is_provisioned_only_where_its_driver_reports_enough_capacity() {
+    assert_eq!(decide_by_capacity(&[("n2", json!({"capacity": "2Gi"}))]), "p to n2 with new");
+    let thin = json!({"capacity": "0", "maximumVolumeSize": "2Gi"});
+    assert_eq!(decide_by_capacity(&[("n1", thin)]), "p to n1 with new");
+    for pool in [
+        json!({}),
+        json!({"capacity": "1Gi"}),
+        json!({"capacity": "9Gi", "maximumVolumeSize": "1Gi"}),
+        json!({"capacity": "9Gi", "nodeTopology": null}),
+    ] {
+        let told = decide_by_capacity(&[("n1", pool)]);
+        assert!(told.contains(": 2 node(s) did not have enough free storage."), "{told}");
+    }
+}
+
+#[test]
+fn the_node_with_the_most_free_storage_is_preferred() {
+    for (small, large) in [("n1", "n2"), ("n2", "n1")] {
+        let pools = [(small, json!({"capacity": "3Gi"})), (large, json!({"capacity": "9Gi"}))];
+        assert_eq!(decide_by_capacity(&pools), format!("p to {large} with new"));
+    }
+}
+
+#[test]
+fn a_removed_selection_is_noticed_without_having_been_seen() {
+    let claim = |version: &str, annotations: Value| -> Arc<PersistentVolumeClaim> {
+        read(json!({"metadata": {"resourceVersion": version, "annotations": annotations}}))
+    };
+    let planned = claim("1", json!({}));
+    assert!(!is_given_up(&planned, &planned, "n1"), "the cache is behind");
+    assert!(!is_given_up(&planned, &claim("2", json!({SELECTED_NODE: "n1"})), "n1"));
+    assert!(is_given_up(&planned, &claim("3", json!({})), "n1"));
 }

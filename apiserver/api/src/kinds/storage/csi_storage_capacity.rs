@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, text},
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
     shared::{label_selector, resource_list},
     status::{Errors, Path},
@@ -17,7 +17,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     kind: Cow::Borrowed("CSIStorageCapacity"),
     validate_create,
     validate_update,
-    no_effect: Some(NoEffect::object("the scheduler does not check free capacity")),
     ..KindDef::DEFAULT
 };
 
