@@ -4,6 +4,7 @@
 //! has selected for the first Pod of the claim. The node's agent creates and deletes it on requests
 //! through the API server's node proxy, so masters need no access to the node's disks. A deletion
 //! can be resumed after any step: first the files are deleted, then the finalizer, then the object.
+//! Creation has the opposite order, object before files, so that no files are without an object.
 
 use crate::{
     controller::{Controller, Mode},
@@ -12,6 +13,7 @@ use crate::{
     watch::Watch,
 };
 use api::{fields, quantity::Quantity};
+use client::Patch;
 use http::Method;
 use k8s_openapi::{
     api::{
@@ -28,6 +30,8 @@ pub(crate) const PROVISIONER: &str = "trireme.dev/local-path";
 const FINALIZER: &str = "trireme.dev/local-path";
 /// Annotation of a volume: name of the node with its files.
 const NODE_ANNOTATION: &str = "trireme.dev/node";
+/// Annotation of a volume whose files may not exist yet.
+const FILES_PENDING: &str = "trireme.dev/files-pending";
 /// Annotation of a volume: the provisioner that created it.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 /// Annotation of a claim: the provisioner that has to create its volume.
@@ -60,6 +64,7 @@ fn watch(watch: &mut Watch<'_>) {
 async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     if key.namespace.is_empty() {
         return match ctx.cache::<PersistentVolume>().get("", &key.name) {
+            Some(volume) if needs_files(&volume) => complete(&ctx, &key, &volume).await,
             Some(volume) => reclaim(&ctx, &key, &volume).await,
             None => Ok(Action::AwaitChange),
         };
@@ -113,7 +118,7 @@ async fn provision(
         fail(ctx, claim, &class, &format!("node \"{selected}\" not found"));
         return reschedule(ctx, key, claim).await;
     };
-    let path = match create_files(ctx, selected, &name, block_bytes(claim)).await {
+    let path = match future_path(ctx, selected, claim).await {
         Ok(path) => path,
         Err(error) => {
             fail(ctx, claim, &class, &format!("node \"{selected}\": {}", stdx::chain(&error)));
@@ -126,8 +131,34 @@ async fn provision(
             ctx.normal(&**claim, "ProvisioningSucceeded", &note);
         }
         Err(error) if error.is_already_exists() => {}
-        Err(source) => return Err(Error::Request { action: "create a volume", source }),
+        Err(source) => {
+            fail(ctx, claim, &class, &stdx::chain(&source));
+            return Err(Error::Request { action: "create a volume", source });
+        }
     }
+    Ok(Action::AwaitChange)
+}
+
+fn needs_files(volume: &PersistentVolume) -> bool {
+    annotation(volume.metadata.annotations.as_ref(), FILES_PENDING).is_some()
+        && reclaim_action(volume) == Reclaim::Keep
+}
+
+/// Creates the files of a new volume. This is done once: files that are lost later must fail the
+/// mount, not be replaced by an empty volume.
+async fn complete(ctx: &Ctx, key: &Key, volume: &PersistentVolume) -> Result<Action, Error> {
+    let (Some(node), Some(spec)) = (node_of(volume), &volume.spec) else {
+        return Ok(Action::AwaitChange);
+    };
+    let size = spec.capacity.as_ref().and_then(|all| all.get("storage"));
+    let bytes = size.and_then(|size| block_bytes(volume, size));
+    if let Err(error) = create_files(ctx, node, &key.name, bytes).await {
+        let note = format!("node \"{node}\": {}", stdx::chain(&error));
+        ctx.warning(volume, "ProvisioningFailed", &note);
+        return Ok(Action::RequeueAfter(RETRY_INTERVAL));
+    }
+    let patch = json!({"metadata": {"annotations": {FILES_PENDING: null}}});
+    ctx.patch::<PersistentVolume>(key, key, Patch::Merge(patch)).await?;
     Ok(Action::AwaitChange)
 }
 
@@ -178,9 +209,9 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<&Text> {
 }
 
 /// Size of the file behind a block volume; `None` for a directory.
-fn block_bytes(claim: &PersistentVolumeClaim) -> Option<i64> {
-    let mode = claim.spec.as_ref()?.volume_mode.as_deref();
-    let size: Quantity = requested(claim)?.0.parse().ok()?;
+fn block_bytes(volume: &PersistentVolume, size: &Text) -> Option<i64> {
+    let mode = volume.spec.as_ref()?.volume_mode.as_deref();
+    let size: Quantity = size.0.parse().ok()?;
     (mode == Some("Block")).then(|| size.value())
 }
 
@@ -189,16 +220,30 @@ fn path(node: &str, volume: &str) -> String {
     format!("/api/v1/nodes/{node}/proxy/volumes/{volume}")
 }
 
-/// Creates or resizes a volume on a node; returns its path there.
+/// Asks a node for the path that a volume will have.
+async fn future_path(
+    ctx: &Ctx,
+    node: &str,
+    claim: &PersistentVolumeClaim,
+) -> Result<String, client::Error> {
+    // Older agents ignore `dryRun` and create the volume, which must then be of the right kind.
+    let mode = claim.spec.as_ref().and_then(|spec| spec.volume_mode.as_deref());
+    let block = if mode == Some("Block") { "&block=0" } else { "" };
+    let url = format!("{}?dryRun=All{block}", path(node, &volume_name(claim)));
+    let found = ctx.client.request(Method::PUT, &url, None).await?;
+    Ok(fields::text(&found, "/path").to_owned())
+}
+
+/// Creates or resizes a volume on a node.
 async fn create_files(
     ctx: &Ctx,
     node: &str,
     volume: &str,
     bytes: Option<i64>,
-) -> Result<String, client::Error> {
+) -> Result<(), client::Error> {
     let query = bytes.map(|bytes| format!("?block={bytes}")).unwrap_or_default();
-    let made = ctx.client.request(Method::PUT, &(path(node, volume) + &query), None).await?;
-    Ok(fields::text(&made, "/path").to_owned())
+    ctx.client.request(Method::PUT, &(path(node, volume) + &query), None).await?;
+    Ok(())
 }
 
 fn volume(
@@ -214,7 +259,9 @@ fn volume(
     let made = json!({
         "metadata": {
             "name": volume_name(claim),
-            "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node_name},
+            "annotations": {
+                PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node_name, FILES_PENDING: "true",
+            },
             "finalizers": [FINALIZER],
         },
         "spec": {
@@ -257,7 +304,7 @@ async fn expand(
         return Ok(Action::AwaitChange);
     };
     let name = volume.metadata.name.clone().unwrap_or_default();
-    if let Some(bytes) = block_bytes(claim)
+    if let Some(bytes) = block_bytes(volume, wanted)
         && let Err(error) = create_files(ctx, node, &name, Some(bytes)).await
     {
         let note = format!("resize volume \"{name}\" failed: {}", stdx::chain(&error));
@@ -371,6 +418,7 @@ mod tests {
         let node = node("n1", json!({"metadata": {"labels": {HOSTNAME: "host-1"}}}));
         let made = volume(&claim(json!({})), &class, &node, "/volumes/pvc-u");
         assert_eq!(node_of(&made), Some("n1"));
+        assert!(needs_files(&made));
         let made = serde_json::to_value(made).expect("JSON");
         assert_eq!(made["metadata"]["name"], "pvc-u");
         let spec = &made["spec"];
@@ -387,8 +435,14 @@ mod tests {
         assert!(check(&claim(json!({})), None).is_err());
         let many = claim(json!({"accessModes": ["ReadWriteMany"]}));
         assert!(check(&many, Some("n1")).is_err());
-        assert_eq!(block_bytes(&claim(json!({}))), None);
-        assert_eq!(block_bytes(&claim(json!({"volumeMode": "Block"}))), Some(1 << 30));
+    }
+
+    #[test]
+    fn only_block_volumes_have_a_size() {
+        let bytes = |mode: &str| {
+            block_bytes(&object(json!({"spec": {"volumeMode": mode}})), &Text("1Gi".into()))
+        };
+        assert_eq!((bytes("Filesystem"), bytes("Block")), (None, Some(1 << 30)));
     }
 
     #[test]

@@ -248,3 +248,70 @@ async fn event_of_a_failed_nfs_mount_says_what_to_do() -> Result<()> {
     ns.delete("v1/pods", "reader").await?;
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_directory_is_created_before_its_volume_is_recorded() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let ns = Namespace::create(&cluster, "unrecorded").await?;
+    // The controller gets no further than a dying one: this policy rejects the claim's volume.
+    let group = "/apis/admissionregistration.k8s.io/v1";
+    let bindings = format!("{group}/validatingadmissionpolicybindings");
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"],
+        "resources": ["persistentvolumes"]});
+    let expression = "!has(object.spec.claimRef) || object.spec.claimRef.name != 'unrecorded'";
+    let policy = json!({"metadata": {"name": "unrecorded"}, "spec": {
+        "matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": expression, "message": "not now"}]}});
+    let binding = json!({"metadata": {"name": "unrecorded"},
+        "spec": {"policyName": "unrecorded", "validationActions": ["Deny"]}});
+    let policies = format!("{group}/validatingadmissionpolicies");
+    ns.client.request(Method::POST, &policies, Some(&policy)).await?;
+    ns.client.request(Method::POST, &bindings, Some(&binding)).await?;
+    let probe = json!({"metadata": {"name": "probe"}, "spec": {"capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/probe"},
+        "claimRef": {"name": "unrecorded"}}});
+    let dry_run = format!("{VOLUMES}?dryRun=All");
+    until("the policy is in force", || async {
+        ns.client.request(Method::POST, &dry_run, Some(&probe)).await.is_err()
+    })
+    .await;
+    let mut wanted = claim("unrecorded", json!({}));
+    wanted["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": "node-1"});
+    let created = ns.post("v1/persistentvolumeclaims", wanted).await?;
+    ns.until_event("unrecorded", "ProvisioningFailed", "not now").await;
+    let uid = created["metadata"]["uid"].as_str().context("a uid")?;
+    let dir = cluster.dir().join(format!("node-1/data/volumes/pvc-{uid}"));
+    assert!(!dir.exists());
+    ns.client.request(Method::DELETE, &format!("{bindings}/unrecorded"), None).await?;
+    assert_eq!(files(&bound(&ns, "unrecorded").await?), dir);
+    until("the directory is created", || async { dir.exists() }).await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_writes_only_the_size_of_its_own_claims() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let ns = Namespace::create(&cluster, "restricted").await?;
+    ns.post("v1/persistentvolumeclaims", claim("data", json!({}))).await?;
+    let selector = json!({"nodeSelector": {"kubernetes.io/hostname": "node-1"}});
+    ns.pod("db", with(mounting(SLEEP), selector)).await?;
+    ns.until_ready("db").await;
+    let path = format!("{}/data", ns.path("v1/persistentvolumeclaims"));
+    let other_fields = Some("is not allowed to update fields other than");
+    for (node, field, value, error) in [
+        ("node-1", "/status/capacity/storage", "17Mi", None),
+        ("node-2", "/status/capacity/storage", "18Mi", Some("no relationship found")),
+        ("node-1", "/status/phase", "Lost", other_fields),
+        ("node-1", "/metadata/finalizers/0", "example.com/other", other_fields),
+    ] {
+        let mut claim = ns.client.request(Method::GET, &path, None).await?;
+        *claim.pointer_mut(field).context(field)? = value.into();
+        claim["metadata"]["resourceVersion"].take();
+        let (user, url) = (format!("--as=system:node:{node}"), format!("--raw={path}/status"));
+        let command =
+            ["replace", &url, "--validate=false", "-f-", "--as-group=system:nodes", &user];
+        let output = ns.kubectl.pipe(&command, claim.to_string().as_bytes()).await?;
+        assert!(error.map_or(output.ok, |text| output.stderr.contains(text)), "{}", output.stderr);
+    }
+    cluster.release().await
+}

@@ -18,9 +18,9 @@ use k8s_openapi::{
         core::v1::{ObjectReference, PersistentVolume, PersistentVolumeClaim},
         storage::v1::StorageClass,
     },
-    apimachinery::pkg::apis::meta::v1::Time,
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Annotation of a claim: the binding is complete.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
@@ -33,6 +33,8 @@ const PROVISIONER: [&str; 2] =
     ["volume.beta.kubernetes.io/storage-provisioner", "volume.kubernetes.io/storage-provisioner"];
 /// Annotation of a volume: the provisioner that created it.
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
+/// Annotation of a volume, by external-resizer: its capacity before an unfinished expansion.
+const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 /// Prefix of upstream's former in-tree provisioners.
 const IN_TREE: &str = "kubernetes.io/";
 /// Annotation of the default StorageClass.
@@ -269,10 +271,20 @@ async fn bind(
     if !same {
         status.phase = Some("Bound".into());
         status.access_modes = spec.access_modes;
-        status.capacity = spec.capacity;
+        status.capacity = usable_capacity(&volume);
         ctx.update_status(key, &claim).await?;
     }
     Ok(Action::AwaitChange)
+}
+
+/// Capacity for a new claim: the former one while a node has yet to expand the file system.
+fn usable_capacity(volume: &PersistentVolume) -> Option<BTreeMap<String, Quantity>> {
+    let mut capacity = volume.spec.as_ref()?.capacity.clone()?;
+    let former = volume.metadata.annotations.as_ref().and_then(|all| all.get(PRE_RESIZE_CAPACITY));
+    if let Some(former) = former.filter(|text| text.parse::<api::quantity::Quantity>().is_ok()) {
+        capacity.insert("storage".into(), Quantity(former.clone()));
+    }
+    Some(capacity)
 }
 
 /// The volume with a complete `claimRef`; `None` if it has one.
@@ -359,9 +371,21 @@ fn phase(volume: &PersistentVolume, claim: Option<&PersistentVolumeClaim>) -> Ph
         None => Phase::Released,
         Some(claim) => {
             let named = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
-            if named == volume.metadata.name.as_ref() { Phase::Bound } else { Phase::Pending }
+            match named.filter(|name| !name.is_empty()) {
+                name if name == volume.metadata.name.as_ref() => Phase::Bound,
+                // The claim got another volume while this one was provisioned.
+                Some(_) if is_deleted_by_provisioner(volume) => Phase::Released,
+                _ => Phase::Pending,
+            }
         }
     }
+}
+
+fn is_deleted_by_provisioner(volume: &PersistentVolume) -> bool {
+    let policy =
+        volume.spec.as_ref().and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref());
+    policy == Some("Delete")
+        && volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(PROVISIONED_BY))
 }
 
 async fn reconcile_volume(ctx: &Ctx, key: &Key) -> Result<Action, Error> {
@@ -477,5 +501,28 @@ mod tests {
         assert_eq!(chosen.metadata.annotations.expect("two").len(), 2);
         let named_by_user = with_volume_name(&claim("u", "v"), &volume).expect("changed");
         assert_eq!(named_by_user.metadata.annotations.expect("one").len(), 1);
+    }
+
+    #[test]
+    fn a_provisioned_volume_is_released_if_its_claim_got_another() {
+        let phase_with = |policy: &str, named: &str| {
+            let volume = json!({"metadata": {"name": "pv", "annotations": {PROVISIONED_BY: "p"}},
+                "spec": {"claimRef": {"uid": "u"}, "persistentVolumeReclaimPolicy": policy}});
+            let claim = json!({"metadata": {"uid": "u"}, "spec": {"volumeName": named}});
+            phase(&object(volume), Some(&object(claim)))
+        };
+        assert_eq!(phase_with("Delete", "other"), Phase::Released);
+        assert_eq!(phase_with("Delete", ""), Phase::Pending);
+        assert_eq!(phase_with("Delete", "pv"), Phase::Bound);
+        assert_eq!(phase_with("Retain", "other"), Phase::Pending);
+    }
+
+    #[test]
+    fn a_new_claim_of_a_half_expanded_volume_gets_the_former_capacity() {
+        for (former, expected) in [("1Gi", "1Gi"), ("invalid", "2Gi")] {
+            let volume = json!({"metadata": {"annotations": {PRE_RESIZE_CAPACITY: former}},
+                "spec": {"capacity": {"storage": "2Gi"}}});
+            assert_eq!(json!(usable_capacity(&object(volume))), json!({"storage": expected}));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Local volumes: `PUT /volumes/NAME` provisions one and returns its path, and `DELETE` deletes it.
-//! With `?block=BYTES` the volume is a file of that size, for a block device.
+//! With `?block=BYTES` the volume is a file of that size, for a block device. With `?dryRun=All`
+//! the volume is not created.
 
 use http::{Method, Response};
 use serde_json::json;
@@ -20,6 +21,9 @@ pub(super) async fn serve(
     };
     let name = name.to_owned();
     let work: Box<dyn FnOnce() -> ProvisionResult + Send> = match request.method {
+        Method::PUT if request.get("dryRun").is_some() => {
+            Box::new(move || provisioner.prepare(&name).map(Some))
+        }
         Method::PUT => Box::new(move || Ok(Some(provisioner.provision(&name, bytes)?))),
         Method::DELETE => Box::new(move || provisioner.delete(&name).map(|()| None)),
         _ => return plain(405, "method not allowed"),

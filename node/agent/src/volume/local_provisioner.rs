@@ -29,9 +29,8 @@ impl LocalProvisioner {
         }
     }
 
-    /// Creates a volume if it does not exist; returns its path. With `block_bytes` it is a file of
-    /// that size, to which an existing one grows.
-    pub(crate) fn provision(&self, name: &str, block_bytes: Option<u64>) -> Result<PathBuf> {
+    /// Creates the directory of all volumes; returns the path that a volume has in it.
+    pub(crate) fn prepare(&self, name: &str) -> Result<PathBuf> {
         let path = self.path(name)?;
         if !self.create_files {
             return Ok(path);
@@ -40,6 +39,17 @@ impl LocalProvisioner {
         // Other users of the machine must not read the data of Pods.
         let private = Permissions::from_mode(0o700);
         fs::set_permissions(&self.root, private).map_err(Error::io("set mode of", &self.root))?;
+        Ok(path)
+    }
+
+    /// Creates a volume if it does not exist; returns its path. With `block_bytes` it is a file of
+    /// that size, to which an existing one grows.
+    pub(crate) fn provision(&self, name: &str, block_bytes: Option<u64>) -> Result<PathBuf> {
+        let path = self.prepare(name)?;
+        // A repeated request must not change the mode of a directory that is in use.
+        if !self.create_files || fs::read_dir(&path).is_ok_and(|mut files| files.next().is_some()) {
+            return Ok(path);
+        }
         let Some(bytes) = block_bytes else {
             fs::create_dir_all(&path).map_err(Error::io("create", &path))?;
             // Containers may run as any user.
@@ -87,11 +97,15 @@ mod tests {
     fn provisioning_is_idempotent_and_deletion_removes_the_data() {
         let dir = crate::testing::Dir::new("directories");
         let provisioner = LocalProvisioner::new(&dir.path().join("volumes"), true);
+        assert!(!provisioner.prepare("pvc-1").unwrap().exists());
         let path = provisioner.provision("pvc-1", None).unwrap();
         fs::write(path.join("row"), "1").unwrap();
         assert_eq!(provisioner.provision("pvc-1", None).unwrap(), path);
         assert_eq!(fs::read_to_string(path.join("row")).unwrap(), "1", "the data is kept");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o777);
+        fs::set_permissions(&path, Permissions::from_mode(0o700)).unwrap();
+        provisioner.provision("pvc-1", None).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
         provisioner.delete("pvc-1").unwrap();
         provisioner.delete("pvc-1").unwrap();
         assert!(!path.exists());
