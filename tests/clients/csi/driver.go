@@ -21,8 +21,8 @@ const ephemeral = "csi.storage.k8s.io/ephemeral"
 // Key of the publish context: proof that the volume was attached before it was staged.
 const attachedTo = "attachedTo"
 
-// driver keeps three directories: volumes/ID with the files of a volume, attachments/ID with the name of the node that a
-// volume is attached to, and nodes/ID for each node. All nodes share them.
+// driver keeps four directories: volumes/ID with the files of a volume, attachments/ID with the name of the node that a
+// volume is attached to, snapshots/ID/VOLUME with a copy of the files, and nodes/ID for each node. All nodes share them.
 type driver struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
@@ -87,6 +87,9 @@ func (d *driver) ControllerGetCapabilities(
 	for _, one := range []csi.ControllerServiceCapability_RPC_Type{
 		csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME,
 		csi.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME,
+		csi.ControllerServiceCapability_RPC_EXPAND_VOLUME,
+		csi.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT,
+		csi.ControllerServiceCapability_RPC_CLONE_VOLUME,
 	} {
 		rpc := &csi.ControllerServiceCapability_Rpc{Rpc: &csi.ControllerServiceCapability_RPC{Type: one}}
 		all = append(all, &csi.ControllerServiceCapability{Type: rpc})
@@ -110,14 +113,16 @@ func (d *driver) CreateVolume(
 	if known, err := os.ReadFile(path + ".size"); err == nil && string(known) != string(size) {
 		return nil, status.Errorf(codes.AlreadyExists, "%s has another size", request.GetName())
 	}
-	if err := os.MkdirAll(path, 0o777); err != nil {
-		return nil, status.Error(codes.Internal, err.Error())
+	source := request.GetVolumeContentSource()
+	if err := d.populate(path, source); err != nil {
+		return nil, err
 	}
 	if err := os.WriteFile(path+".size", size, 0o644); err != nil {
 		return nil, status.Error(codes.Internal, err.Error())
 	}
 	bytes := request.GetCapacityRange().GetRequiredBytes()
-	return &csi.CreateVolumeResponse{Volume: &csi.Volume{VolumeId: request.GetName(), CapacityBytes: bytes}}, nil
+	volume := &csi.Volume{VolumeId: request.GetName(), CapacityBytes: bytes, ContentSource: source}
+	return &csi.CreateVolumeResponse{Volume: volume}, nil
 }
 
 func (d *driver) DeleteVolume(
@@ -201,7 +206,10 @@ func (d *driver) NodeGetCapabilities(
 	context.Context, *csi.NodeGetCapabilitiesRequest,
 ) (*csi.NodeGetCapabilitiesResponse, error) {
 	stages := &csi.NodeServiceCapability_RPC{Type: csi.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME}
-	all := []*csi.NodeServiceCapability{{Type: &csi.NodeServiceCapability_Rpc{Rpc: stages}}}
+	expands := &csi.NodeServiceCapability_RPC{Type: csi.NodeServiceCapability_RPC_EXPAND_VOLUME}
+	all := []*csi.NodeServiceCapability{
+		{Type: &csi.NodeServiceCapability_Rpc{Rpc: stages}}, {Type: &csi.NodeServiceCapability_Rpc{Rpc: expands}},
+	}
 	return &csi.NodeGetCapabilitiesResponse{Capabilities: all}, nil
 }
 

@@ -15,13 +15,20 @@ spec:
           command:
             - /driver
             - -endpoint=DIR/NODE/kubelet/plugins/directories.csi.example.com/csi.sock
-            - -registry=DIR/NODE/kubelet/plugins_registry
             - -node=NODE
             - -root=DIR/csi-volumes
           securityContext: {privileged: true}
           volumeMounts:
             - {name: kubelet, mountPath: DIR/NODE/kubelet, mountPropagation: Bidirectional}
             - {name: volumes, mountPath: DIR/csi-volumes}
+        - name: registrar
+          image: example.com/csi-directories:1
+          command:
+            - /csi-node-driver-registrar
+            - --csi-address=/kubelet/plugins/directories.csi.example.com/csi.sock
+            - --kubelet-registration-path=DIR/NODE/kubelet/plugins/directories.csi.example.com/csi.sock
+            - --plugin-registration-path=/kubelet/plugins_registry
+          volumeMounts: [{name: kubelet, mountPath: /kubelet, mountPropagation: HostToContainer}]
       volumes:
         - {name: kubelet, hostPath: {path: DIR/NODE/kubelet, type: Directory}}
         - {name: volumes, hostPath: {path: DIR/csi-volumes, type: DirectoryOrCreate}}

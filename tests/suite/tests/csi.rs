@@ -22,11 +22,20 @@ async fn volumes_of_a_csi_driver_are_mounted_in_pods() -> Result<()> {
     let flags = vec![format!("--import={image}")];
     let options = Options { masters: 1, nodes: NODES.len(), flags, ..Options::default() };
     let cluster = Arc::new(Cluster::start(options).await?);
+    // Definitions and roles of the sidecars.
+    let upstream = Path::new(&image).with_extension("yaml").display().to_string();
+    cluster.kubectl().stdout(&["apply", "-f", &upstream]).await?;
+    cluster.kubectl().stdout(&["wait", "crd", "--all", "--for=condition=Established"]).await?;
     let of = || cluster.clone();
     // Installs the driver for the other scenarios.
     a_pod_waits_for_its_driver(of()).await?;
     tokio::try_join!(data_follow_a_pod_to_another_node(of()), a_volume_ends_with_its_pod(of()),)?;
     a_restarted_agent_unmounts_volumes_of_deleted_pods(of()).await?;
+    tokio::try_join!(
+        a_volume_is_expanded_online_and_offline(of()),
+        snapshots_are_restored_and_claims_cloned(of()),
+        a_pod_waits_for_storage_capacity(of())
+    )?;
     Arc::into_inner(cluster).context("the cluster is still in use")?.stop().await
 }
 
@@ -58,9 +67,14 @@ fn claimed() -> Value {
 
 /// Creates a claim to a volume of the driver.
 async fn claim(ns: &Namespace) -> Result<Value> {
+    claim_with(ns, "data", json!({})).await
+}
+
+async fn claim_with(ns: &Namespace, name: &str, fields: Value) -> Result<Value> {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "directories",
         "resources": {"requests": {"storage": "16Mi"}}});
-    ns.post("v1/persistentvolumeclaims", json!({"metadata": {"name": "data"}, "spec": spec})).await
+    let spec = with(spec, fields);
+    ns.post("v1/persistentvolumeclaims", json!({"metadata": {"name": name}, "spec": spec})).await
 }
 
 /// Volumes that the driver has, by their directories.
@@ -171,5 +185,101 @@ async fn a_restarted_agent_unmounts_volumes_of_deleted_pods(cluster: Arc<Cluster
     assert_eq!(mounts(&cluster, "node-2", &staying)?, 1, "its Pod still runs");
     ns.kubectl.stdout(&["delete", "pod", "-n", "restart", stays, "--wait"]).await?;
     assert_eq!(mounts(&cluster, "node-2", &staying)?, 0, "found again after the restart");
+    Ok(())
+}
+
+/// Waits until the status of the claim `data` has a value; returns the status.
+async fn until_status(ns: &Namespace, field: &str, value: &str) -> Value {
+    let path = format!("{}/data", ns.path("v1/persistentvolumeclaims"));
+    until_some(&format!("the claim has {field} {value}"), || async {
+        let status = ns.client.request(Method::GET, &path, None).await.ok()?["status"].take();
+        (status[field]["storage"] == value).then_some(status)
+    })
+    .await
+}
+
+async fn resize(ns: &Namespace, size: &str) -> Result<String> {
+    let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+    ns.kubectl.stdout(&["patch", "pvc", "data", "-p", &patch.to_string()]).await
+}
+
+async fn a_volume_is_expanded_online_and_offline(cluster: Arc<Cluster>) -> Result<()> {
+    const STATE: &str = "allocatedResourceStatuses";
+    let ns = Namespace::create(&cluster, "growing").await?;
+    claim(&ns).await?;
+    ns.pod("online", mounting("node-1", STAY, claimed())).await?;
+    ns.until_ready("online").await;
+    resize(&ns, "32Mi").await?;
+    let status = until_status(&ns, "capacity", "32Mi").await;
+    assert!(status[STATE].is_null() && !status.to_string().contains("Resiz"), "{status}");
+    assert_eq!(ns.exec("online", "cat /data/expanded").await?, "32Mi please", "size and Secret");
+    ns.until_event("data", "FileSystemResizeSuccessful", "NodeExpandVolume succeeded").await;
+    until("the node reports the volume's usage", || async {
+        let metrics = ns.client.text("/api/v1/nodes/node-1/proxy/metrics").await;
+        metrics.is_ok_and(|text| text.contains("volume_stats_used_bytes{namespace=\"growing\""))
+    })
+    .await;
+
+    ns.kubectl.stdout(&["delete", "pod", "online", "--wait"]).await?;
+    resize(&ns, "48Mi").await?;
+    assert_eq!(until_status(&ns, STATE, "NodeResizePending").await["capacity"]["storage"], "32Mi");
+    let script = format!("grep 48Mi /data/expanded && {STAY}");
+    let never = json!({"restartPolicy": "Never"});
+    ns.pod("offline", with(mounting("node-2", &script, claimed()), never)).await?;
+    ns.until_ready("offline").await;
+    until_status(&ns, "capacity", "48Mi").await;
+
+    resize(&ns, "2Ti").await?;
+    let status = until_status(&ns, STATE, "NodeResizeInfeasible").await;
+    assert!(status["conditions"].to_string().contains("NodeResizeError"), "{status}");
+    ns.until_event("offline", "VolumeResizeFailed", "code = OutOfRange desc = too large").await;
+    Ok(())
+}
+
+async fn snapshots_are_restored_and_claims_cloned(cluster: Arc<Cluster>) -> Result<()> {
+    let ns = Namespace::create(&cluster, "copies").await?;
+    claim(&ns).await?;
+    ns.pod("db", mounting("node-1", STAY, claimed())).await?;
+    ns.until_ready("db").await;
+    ns.exec("db", "echo before >/data/text").await?;
+    let snapshot = json!({"apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot",
+        "metadata": {"name": "daily"}, "spec": {"source": {"persistentVolumeClaimName": "data"}}});
+    let snapshots = "snapshot.storage.k8s.io/v1/volumesnapshots";
+    ns.post(snapshots, snapshot).await?;
+    let path = format!("{}/daily", ns.path(snapshots));
+    until("the snapshot is ready", || async {
+        let found = ns.client.request(Method::GET, &path, None).await;
+        found.is_ok_and(|found| found["status"]["readyToUse"] == true)
+    })
+    .await;
+    ns.exec("db", "echo after >/data/text").await?;
+    let restore = json!({"dataSourceRef": {
+        "apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "daily"}});
+    let clone = json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "data"}});
+    for (name, source, text) in [("restored", restore, "before\n"), ("clone", clone, "after\n")] {
+        claim_with(&ns, name, source).await?;
+        let volume = json!({"persistentVolumeClaim": {"claimName": name}});
+        ns.pod(name, mounting("node-2", STAY, volume)).await?;
+        ns.until_ready(name).await;
+        assert_eq!(ns.exec(name, "cat /data/text").await?, text);
+    }
+    ns.delete(snapshots, "daily").await?;
+    until("the driver has deleted the snapshot", || async {
+        let left = std::fs::read_dir(cluster.dir().join("csi-volumes/snapshots"));
+        left.is_ok_and(|left| left.count() == 0)
+    })
+    .await;
+    Ok(())
+}
+
+async fn a_pod_waits_for_storage_capacity(cluster: Arc<Cluster>) -> Result<()> {
+    let ns = Namespace::create(&cluster, "capacity").await?;
+    claim_with(&ns, "data", json!({"resources": {"requests": {"storage": "5Gi"}}})).await?;
+    ns.pod("large", with(mounting("", STAY, claimed()), json!({"nodeSelector": {}}))).await?;
+    ns.until_event("large", "FailedScheduling", "2 node(s) did not have enough free storage").await;
+    let pool = json!({"metadata": {"name": "new-disk"}, "storageClassName": "directories",
+        "capacity": "9Gi", "nodeTopology": {"matchLabels": {format!("{DRIVER}/node"): "node-2"}}});
+    ns.post("storage.k8s.io/v1/csistoragecapacities", pool).await?;
+    assert_eq!(ns.until_ready("large").await["spec"]["nodeName"], "node-2");
     Ok(())
 }
