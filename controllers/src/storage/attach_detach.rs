@@ -122,6 +122,12 @@ fn attachment_name(source: &CSIPersistentVolumeSource, node: &str) -> String {
     format!("csi-{}", hex::encode(digest))
 }
 
+/// Whether an attachment is named like those of this controller, which deletes no others.
+fn is_own(attachment: &VolumeAttachment) -> bool {
+    let digest = attachment.metadata.name.as_deref().and_then(|name| name.strip_prefix("csi-"));
+    digest.is_some_and(|digest| hex::decode_to_slice(digest, &mut [0; 32]).is_ok())
+}
+
 /// Name of a volume in a node's status.
 fn unique_name(source: &CSIPersistentVolumeSource) -> String {
     format!("kubernetes.io/csi/{}^{}", source.driver, source.volume_handle)
@@ -144,7 +150,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         pods.iter().filter(|_| needs_attaching).filter_map(|pod| node_of(pod)).collect();
     let mut action = Action::AwaitChange;
     for attachment in attachments.iter().filter(|one| !wanted.contains(&*one.spec.node_name)) {
-        if attachment.metadata.deletion_timestamp.is_some() {
+        if attachment.metadata.deletion_timestamp.is_some() || !is_own(attachment) {
             continue;
         }
         if source.is_some_and(|source| is_in_use(&ctx, source, attachment)) {
@@ -280,6 +286,14 @@ mod tests {
     use super::*;
     use crate::testing::{node, pod};
     use serde_json::json;
+
+    #[test]
+    fn attachments_of_users_are_not_the_controllers_own() {
+        let mut found = attachment(&CSIPersistentVolumeSource::default(), "volume", "node");
+        assert!(is_own(&found));
+        found.metadata.name = Some("csi-by-hand".into());
+        assert!(!is_own(&found));
+    }
 
     #[test]
     fn only_shared_volumes_are_attached_to_several_nodes() {
