@@ -193,8 +193,11 @@ fn complete(kind: &Kind, mut object: Value) -> Stored {
         fields::set(&mut object, "/metadata/generation", 1);
     }
     let flow = gvk.group == "flowcontrol.apiserver.k8s.io";
-    let [spec_manager, status_manager] =
-        if flow { FLOW_CONTROL_MANAGERS } else { [FIELD_MANAGER; 2] };
+    let [spec_manager, status_manager] = if flow {
+        FLOW_CONTROL_MANAGERS
+    } else {
+        [FIELD_MANAGER, "kubernetes-service-cidr-controller"]
+    };
     api::defaults::apply(gvk, &mut object);
     let mut object = canonical(kind, object);
     let mut first = object.clone();
@@ -202,15 +205,16 @@ fn complete(kind: &Kind, mut object: Value) -> Stored {
         fields::remove(&mut first, "/status");
         first = canonical(kind, first);
     }
+    // Strategies set the finalizer of a Namespace, and most statuses: these have no owner.
+    fields::remove(&mut first, "/spec/finalizers");
     managers::record(kind, &Subresource::None, None, &mut first, spec_manager);
     fields::copy(&mut object, &first, "/metadata/managedFields");
     let status = status.filter(|status| status.as_object().is_some_and(|map| !map.is_empty()));
-    if let Some(status) = status.filter(|_| kind.has_status()) {
-        if flow {
-            object = with_status(kind, &first, status, status_manager).unwrap_or(object);
-        } else {
-            managers::record(kind, &Subresource::Status, Some(&first), &mut object, status_manager);
+    if let Some(mut status) = status.filter(|_| flow || gvk.kind == "ServiceCIDR") {
+        if fields::text(&status, "/conditions/0/reason").is_empty() {
+            fields::remove(&mut status, "/conditions/0/reason");
         }
+        object = with_status(kind, &first, status, status_manager).unwrap_or(object);
     }
     let namespace = fields::text(&object, "/metadata/namespace");
     let name = fields::text(&object, "/metadata/name");

@@ -338,7 +338,13 @@ async fn resource(
         Err(status) => {
             body::drain(body).await;
             let formed = names_media_type(&parts.headers);
-            return if formed { Err(status) } else { Ok(endpoints::not_acceptable(&info)) };
+            if !formed {
+                return Ok(endpoints::not_acceptable(&info));
+            }
+            let Some(warning) = kind.strategy.rules().deprecation else { return Err(status) };
+            let mut response = respond::failure(Form::default(), &status);
+            respond::warn(&mut response, warning);
+            return Ok(response);
         }
     };
     let body = read(body).await?;

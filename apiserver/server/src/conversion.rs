@@ -1,14 +1,16 @@
 //! Conversion of objects between the versions in which their kind is served.
 
 pub mod autoscaler;
+mod versions;
 
 use api::facts::{Gvk, Ty, registry, split_api_version};
-use api::patch::VersionConverter;
+
 use api::status::Status;
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
 
+pub use self::versions::Versions;
 use crate::document;
 use crate::fields;
 use crate::kind::Kind;
@@ -22,6 +24,16 @@ pub trait Converter: Send + Sync {
 
     /// Converts objects to the kind's version and keeps their order.
     async fn convert(&self, kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status>;
+
+    /// Whether a webhook converts, so that versions may have different fields.
+    fn has_webhook(&self) -> bool {
+        false
+    }
+
+    /// Converts a part of an object to the kind's version, without defaults.
+    async fn convert_part(&self, kind: &Kind, object: Value) -> Result<Value, Status> {
+        object_to(kind, object).await
+    }
 
     /// Converts an object of the kind's version to the version in which it is stored; `None` if it is stored as it is.
     async fn to_storage(&self, _kind: &Kind, _object: &Value) -> Result<Option<Value>, Status> {
@@ -87,23 +99,6 @@ pub fn in_version(object: &Value, api_version: &str) -> Option<(Value, Ty<'stati
     let ty = registry().kind(group, version, kind).filter(|_| own == group)?;
     let converted = convert(object.clone(), Gvk { group, version, kind });
     (fields::text(&converted, "/apiVersion") == api_version).then_some((converted, ty))
-}
-
-/// Conversion of one kind's objects to the versions of their managed fields entries.
-///
-/// Custom objects keep their fields: with a conversion webhook, fields that have another name in another version count
-/// as different ones.
-pub struct Versions<'k>(pub &'k Kind);
-
-impl VersionConverter for Versions<'_> {
-    fn convert(&self, object: &Value, api_version: &str) -> Option<(Value, Ty<'_>)> {
-        let Some(custom) = &self.0.custom else { return in_version(object, api_version) };
-        let (group, version) = split_api_version(api_version);
-        let ty = custom.definition.ty(version).filter(|_| group == self.0.resource.group)?;
-        let mut object = object.clone();
-        fields::set(&mut object, "/apiVersion", api_version);
-        Some((object, ty))
-    }
 }
 
 /// Annotations that hold fields which `autoscaling/v1` lacks; upstream's internal version doesn't have them.

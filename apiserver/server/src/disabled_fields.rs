@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Removes fields, given as JSON pointers in which `*` matches all items or entries. Objects that become empty are removed too.
+/// Removes fields, given as JSON pointers in which `*` matches all items or entries.
 pub fn remove(paths: &[&str], object: &mut Value) {
     for path in paths {
         remove_at(object, &path[1..]);
@@ -27,7 +27,8 @@ const CONTAINER: [&str; 10] = [
 ];
 
 /// Fields of a volume.
-const VOLUME: [&str; 13] = [
+const VOLUME: [&str; 14] = [
+    "projected/sources/*/podCertificate/user",
     "emptyDir/mode",
     "configMap/defaultUser",
     "configMap/items/*/user",
@@ -56,7 +57,11 @@ pub fn remove_from_pod(object: &mut Value, pointer: &str) {
     for (key, paths) in groups {
         let items = spec.get_mut(key).and_then(Value::as_array_mut);
         for item in items.into_iter().flatten() {
+            let had_signal = api::fields::has(item, "/lifecycle/stopSignal");
             paths.iter().for_each(|path| remove_at(item, path));
+            if had_signal && api::fields::is_empty(item, "lifecycle") {
+                remove_at(item, "lifecycle");
+            }
         }
     }
 }
@@ -75,12 +80,7 @@ fn remove_at(value: &mut Value, path: &str) {
         return;
     }
     let Some(child) = value.get_mut(key) else { return };
-    let before = child.as_object().is_some_and(|map| !map.is_empty());
     remove_at(child, rest);
-    let empty = child.as_object().is_some_and(serde_json::Map::is_empty);
-    if before && empty && !matches!(key, "spec" | "status") {
-        value.as_object_mut().map(|map| map.remove(key));
-    }
 }
 
 #[cfg(test)]
@@ -89,12 +89,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn disabled_fields_and_objects_left_empty_are_removed() {
-        let path = "spec/containers/*/lifecycle/stopSignal";
+    fn a_lifecycle_with_only_a_disabled_field_is_removed() {
         let hook = json!({"exec": {}});
         let mut pod = json!({"spec": {"containers": [{"lifecycle": {"stopSignal": "SIGINT"}},
             {"lifecycle": {"stopSignal": "SIGINT", "preStop": hook}}, {}]}});
-        remove_at(&mut pod, path);
+        remove_from_pod(&mut pod, "/spec");
         assert_eq!(
             pod,
             json!({"spec": {"containers": [{}, {"lifecycle": {"preStop": hook}}, {}]}})

@@ -57,6 +57,10 @@ impl Kind {
         self.custom.is_none()
     }
 
+    pub fn has_conversion_webhook(&self) -> bool {
+        self.converter.as_ref().is_some_and(|converter| converter.has_webhook())
+    }
+
     pub fn gvk(&self) -> Gvk<'static> {
         self.resource.gvk()
     }

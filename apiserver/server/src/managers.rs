@@ -11,9 +11,29 @@ use crate::strategy::Ctx;
 const PATH: &str = "/metadata/managedFields";
 
 /// Assigns the fields that a create, update or patch has changed to its manager.
-pub fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
+pub async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
     match old {
         Some(old) if *ctx.subresource == Subresource::Scale => scaled(ctx, old, new, manager),
+        old if ctx.kind.has_conversion_webhook() => {
+            let sent = &*new;
+            let recorded = Versions::run(ctx.kind, |versions| {
+                let mut new = sent.clone();
+                record_with(versions, ctx.kind, ctx.subresource, old, &mut new, manager);
+                new
+            })
+            .await;
+            match recorded {
+                Ok(recorded) => *new = recorded,
+                // As upstream, an update doesn't fail for its managed fields.
+                Err(status) => {
+                    tracing::warn!(
+                        error = status.message,
+                        "managed fields compared without conversion"
+                    );
+                    record(ctx.kind, ctx.subresource, old, new, manager);
+                }
+            }
+        }
         old => record(ctx.kind, ctx.subresource, old, new, manager),
     }
 }
@@ -46,6 +66,17 @@ pub fn record(
     new: &mut Value,
     manager: &str,
 ) {
+    record_with(&Versions::new(kind), kind, subresource, old, new, manager);
+}
+
+fn record_with(
+    versions: &Versions<'_>,
+    kind: &Kind,
+    subresource: &Subresource,
+    old: Option<&Value>,
+    new: &mut Value,
+    manager: &str,
+) {
     let wrote = api::patch::Update {
         manager,
         subresource: subresource.as_str(),
@@ -53,7 +84,7 @@ pub fn record(
         ty: kind.ty(),
         api_version: &kind.resource.api_version(),
         reset_fields: kind.reset_fields(subresource),
-        convert: &Versions(kind),
+        convert: versions,
     };
     wrote.record(old, new);
 }

@@ -33,11 +33,26 @@ pub fn answer(call: &Call, answer: Result<Answer, Status>) -> Response<Body> {
         Ok(answer) => written(call, answer),
         Err(status) => failure(call.form, &status),
     };
-    for warning in call.warnings.lock().iter() {
-        warn(&mut response, warning);
+    let warnings = call.warnings.lock();
+    let is_long =
+        warnings.iter().map(|warning| warning.chars().count()).sum::<usize>() > MAX_WARNINGS;
+    let mut written = 0;
+    for warning in warnings.iter() {
+        let text: String =
+            warning.chars().take(if is_long { MAX_WARNING } else { MAX_WARNINGS }).collect();
+        warn(&mut response, &text);
+        written += text.chars().count();
+        if written >= MAX_WARNINGS {
+            break;
+        }
     }
     response
 }
+
+/// Characters of all warnings of a response.
+const MAX_WARNINGS: usize = 4096;
+/// Characters of each warning if together they are too long.
+const MAX_WARNING: usize = 256;
 
 /// Adds a `Warning` header.
 pub fn warn(response: &mut Response<Body>, warning: &str) {
@@ -115,17 +130,26 @@ fn object_bytes(call: &Call, object: Value) -> Result<Bytes, Status> {
         Shape::Partial if object.get("metadata").is_some() && !is_status(&object) => {
             encode(form, &partial(object), None)
         }
-        Shape::PartialList if own => {
+        Shape::PartialList if own || object["kind"] == "Scale" => {
+            let (group, kind) = if own {
+                (internal_group(call), call.kind.resource.kind)
+            } else {
+                ("autoscaling", "Scale")
+            };
             let text = format!(
                 "you requested PartialObjectMetadataList, but the requested object is not a list \
-                 (*{}.{})",
-                internal_group(call),
-                call.kind.resource.kind
+                 (*{group}.{kind})"
             );
             Err(not_acceptable(&text))
         }
         Shape::Table if object.get("kind").and_then(Value::as_str) == Some("Scale") => {
-            encode(form, &scale_table(&object), None)
+            let mut table = scale_table(&object);
+            match include(call)? {
+                Include::Object => table["rows"][0]["object"] = object,
+                Include::None => table["rows"][0]["object"] = Value::Null,
+                Include::Metadata => {}
+            }
+            encode(form, &table, None)
         }
         _ => {
             let ty = own.then(|| call.kind.ty());
@@ -137,7 +161,7 @@ fn object_bytes(call: &Call, object: Value) -> Result<Bytes, Status> {
 /// Name of upstream's internal package of the group, which error messages contain.
 fn internal_group(call: &Call) -> &'static str {
     match call.kind.resource.group.split('.').next().unwrap_or_default() {
-        "" => "core",
+        "" | "events" => "core",
         group => group,
     }
 }

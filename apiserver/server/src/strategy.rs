@@ -13,7 +13,7 @@ use crate::identity::UserInfo;
 use crate::kind::Kind;
 use crate::request_info::Subresource;
 use crate::server::Server;
-use crate::storage::Txn;
+use crate::storage::{Txn, keys};
 
 /// Context of a write.
 pub struct Ctx<'a> {
@@ -32,6 +32,16 @@ pub struct Ctx<'a> {
 impl Ctx<'_> {
     pub fn gvk(&self) -> Gvk<'static> {
         self.kind.gvk()
+    }
+
+    /// Reads the latest state of a cluster-scoped object; null if it doesn't exist.
+    pub async fn read(&self, group: &str, plural: &str, name: &str) -> Result<Value, Status> {
+        let key = keys::object(&keys::folder(group, plural), "", name);
+        let Some(item) = self.server.storage.get_latest(&key).await?.item else {
+            return Ok(Value::Null);
+        };
+        crate::document::decode(&item.value, item.revision)
+            .map_err(|error| Status::internal(&error.to_string()))
     }
 }
 
@@ -72,6 +82,8 @@ pub struct Rules {
     pub ttl: Option<i64>,
     /// Fields that a write to `status` leaves unchanged, so that its manager never owns them.
     pub status_reset_fields: ResetFields,
+    /// Metadata that a write to `status` leaves unchanged if the reset fields include metadata.
+    pub status_kept_metadata: &'static [&'static str],
     /// Fields behind disabled feature gates, as JSON pointers in which `*` matches all items. They are accepted and
     /// tracked in managed fields, but never stored.
     pub disabled_fields: &'static [&'static str],
@@ -91,7 +103,8 @@ pub struct Rules {
     /// Group that validation errors name, if it is not the kind's own.
     pub invalid_group: Option<&'static str>,
     /// A failed precondition of a DELETE names the resource instead of the kind, in the words of upstream's storage.
-    pub storage_precondition_errors: bool,
+    /// This is their first word.
+    pub storage_precondition_errors: Option<&'static str>,
     /// Converts an object from another version; `None` for kinds with one version.
     pub convert: Option<fn(Value, Gvk<'_>) -> Value>,
     /// Maps the name in a field selector to one of the kind's selectable fields.
@@ -124,6 +137,14 @@ impl Rules {
         keeps_status: false,
         ttl: None,
         status_reset_fields: ResetFields::Spec,
+        status_kept_metadata: &[
+            "deletionTimestamp",
+            "selfLink",
+            "labels",
+            "annotations",
+            "finalizers",
+            "ownerReferences",
+        ],
         disabled_fields: &[],
         pod_spec: "",
         field_selector_error: FieldSelectorError::NotKnown,
@@ -132,11 +153,24 @@ impl Rules {
         counts_disabled_fields: false,
         has_status_tables: true,
         invalid_group: None,
-        storage_precondition_errors: false,
+        storage_precondition_errors: None,
         convert: None,
         field_label: |label| Cow::Borrowed(label),
         field_value: |_, _| None,
     };
+
+    /// All metadata that clients can write.
+    pub const ALL_METADATA: &'static [&'static str] = &[
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "generateName",
+        "uid",
+        "selfLink",
+        "labels",
+        "annotations",
+        "finalizers",
+        "ownerReferences",
+    ];
 
     /// Default rules, with a generation that counts spec changes.
     pub const SPEC: Self = Self { generation: Generation::Spec, ..Self::DEFAULT };
@@ -195,6 +229,16 @@ pub trait Strategy: Send + Sync {
     /// Validation beyond that of the kind's type.
     fn validate(&self, _ctx: &Ctx<'_>, _object: &Value, _old: Option<&Value>) -> Vec<FieldError> {
         Vec::new()
+    }
+
+    /// Validation that depends on permissions or other objects. It comes first, and a status ends the request.
+    fn validate_in_cluster<'a>(
+        &'a self,
+        _ctx: &'a Ctx<'a>,
+        _object: &'a Value,
+        _old: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// Texts for `Warning` headers.

@@ -3,11 +3,14 @@
 mod access;
 mod audit;
 mod credentials;
+mod custom;
 mod encryption;
 mod flow_control;
 pub(crate) mod https;
 mod inflight;
+mod policies;
 mod races;
+mod webhooks;
 
 use bytes::Bytes;
 use http::{Method, Request};
@@ -125,6 +128,13 @@ impl Rig {
         self.send("admin", &["system:masters"], what, body).await
     }
 
+    /// Creates an object, which must be accepted.
+    async fn create(&self, collection: &str, object: Value) -> Value {
+        let (code, made) = self.admin(&format!("POST {collection}"), Some(object)).await;
+        assert_eq!(code, 201, "{made}");
+        made
+    }
+
     /// Repeats a GET until the response is as expected.
     async fn until(&self, what: &str, wanted: impl Fn(u16, &Value) -> bool) -> Value {
         stdx::wait::until_some(&format!("{what} has the expected response"), || async {
@@ -132,6 +142,15 @@ impl Rig {
             wanted(code, &response).then_some(response)
         })
         .await
+    }
+}
+
+/// Waits for a condition.
+async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+    let limit = tokio::time::Instant::now() + Duration::from_secs(60);
+    while !holds().await {
+        assert!(tokio::time::Instant::now() < limit, "timeout: {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

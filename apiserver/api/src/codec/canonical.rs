@@ -40,6 +40,11 @@ fn null_empty(ty: Ty<'_>, value: &mut Value) {
         }
         (Node::Map(node), Value::Object(map)) => {
             let elem = ty.at(node.value);
+            if matches!(elem.node(), Node::Scalar(crate::facts::Scalar::Bytes)) {
+                map.values_mut()
+                    .filter(|value| value.is_null())
+                    .for_each(|value| *value = "".into());
+            }
             if !matches!(elem.node(), Node::Scalar(_)) {
                 map.values_mut().for_each(|value| null_empty(elem, value));
             }

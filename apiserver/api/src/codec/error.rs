@@ -110,11 +110,7 @@ pub fn wrong_kind(meta: &TypeMeta, expected: Gvk<'_>) -> Option<Error> {
     }
     let registered = if group.is_empty() { version } else { api_version };
     let why = if is_known {
-        format!(
-            "converting ({version}.{kind}) to ({}.{}): unknown conversion",
-            internal_package(expected.group),
-            expected.kind
-        )
+        unknown_conversion(version, kind, expected)
     } else {
         format!(
             "no kind {} is registered for version {} in scheme \"pkg/runtime/scheme.go:111\"",
@@ -134,7 +130,16 @@ fn was_served(group: &str, version: &str, expected_group: &str) -> bool {
 /// Name of upstream's internal Go package for a group.
 fn internal_package(group: &str) -> &str {
     match group.split('.').next().unwrap_or_default() {
-        "" => "core",
+        "" | "events" => "core",
         first => first,
     }
+}
+
+/// Message about an object of a known kind where another one is expected.
+pub fn unknown_conversion(version: &str, kind: &str, expected: Gvk<'_>) -> String {
+    format!(
+        "converting ({version}.{kind}) to ({}.{}): unknown conversion",
+        internal_package(expected.group),
+        expected.kind
+    )
 }

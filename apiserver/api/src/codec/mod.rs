@@ -32,7 +32,7 @@ pub use self::{
     canonical::canonicalize,
     content_type::ContentType,
     discovery::{encode_discovery, legacy_discovery_text},
-    error::{Error, wrong_kind},
+    error::{Error, unknown_conversion, wrong_kind},
     openapi_v2::encode_openapi_v2,
     protobuf::{
         ListMessage, decode_envelope, decode_message, encode_message, encode_protobuf,
@@ -45,6 +45,7 @@ pub use self::{
 pub(crate) use self::{
     depth::{MAX_DEPTH, is_within},
     problems::MAX_PROBLEMS,
+    typed::go_type,
 };
 pub use crate::facts::zero;
 

@@ -91,7 +91,7 @@ fn warnings(problem: &str) -> Vec<String> {
 }
 
 /// Name of a Go type, as in errors.
-fn go_type(ty: Ty<'_>) -> String {
+pub(crate) fn go_type(ty: Ty<'_>) -> String {
     let name = ty.name();
     if !name.is_empty() {
         let mut parts = name.rsplit('.');
@@ -262,9 +262,9 @@ impl<'t> Decoder<'t> {
             (Scalar::IntOrString, Doc::Str(text)) => Ok(Value::String(text.into_owned())),
             (Scalar::IntOrString, Doc::Num(text)) => Ok(match text.parse::<i32>() {
                 Ok(n) => Value::from(n),
-                Err(_) => self.mismatch(&format!("number {text}"), "int32"),
+                Err(_) => return Err(self.wrong_type(&format!("number {text}"), "int32")),
             }),
-            (Scalar::IntOrString, doc) => Ok(self.mismatch(doc.type_name(), "int32")),
+            (Scalar::IntOrString, doc) => Err(self.wrong_type(doc.type_name(), "int32")),
             (Scalar::Bytes, doc) => Ok(self.bytes(doc)),
             (Scalar::Quantity, doc) => quantity(&doc),
             (Scalar::Time, Doc::Str(text)) => {
@@ -275,14 +275,19 @@ impl<'t> Decoder<'t> {
             }
             (Scalar::Duration, Doc::Str(text)) => Ok(Value::String(text.into_owned())),
             (Scalar::Time | Scalar::MicroTime | Scalar::Duration, doc) => {
-                Ok(self.mismatch(doc.type_name(), "string"))
+                Err(self.wrong_type(doc.type_name(), "string"))
             }
             (Scalar::Any, doc) => Ok(doc.into_value(&mut self.path, &mut self.problems)),
             (Scalar::RawExtension | Scalar::FieldsV1 | Scalar::Json, doc) => {
                 Ok(doc.into_plain_value())
             }
             (Scalar::SchemaOrBool | Scalar::SchemaOrArray | Scalar::SchemaOrStrings, doc) => {
-                self.schema_or(ty, scalar, doc)
+                // These have their own decoder in Go: it accepts unknown fields, and its errors end decoding.
+                let reports_problems = std::mem::take(&mut self.reports_problems);
+                let earlier = self.first_error.take();
+                let value = self.schema_or(ty, scalar, doc)?;
+                self.reports_problems = reports_problems;
+                std::mem::replace(&mut self.first_error, earlier).map_or(Ok(value), Err)
             }
             (_, doc) => Ok(self.mismatch(doc.type_name(), &go_type(ty))),
         }
@@ -306,6 +311,7 @@ impl<'t> Decoder<'t> {
                 let mut out = Vec::with_capacity(items.len());
                 for item in items {
                     match item {
+                        Doc::Null => out.push(0),
                         Doc::Num(text) if text.parse::<u8>().is_ok() => {
                             out.push(text.parse::<u8>().unwrap_or_default());
                         }
@@ -349,19 +355,21 @@ impl<'t> Decoder<'t> {
 
     /// Records a value of the wrong type, if it is the first.
     fn mismatch(&mut self, found: &str, expected: &str) -> Value {
-        if self.first_error.is_some() {
-            return Value::Null;
+        if self.first_error.is_none() {
+            self.first_error = Some(self.wrong_type(found, expected));
         }
+        Value::Null
+    }
+
+    /// Error about a type. For types with their own decoder in Go it ends decoding, and hides earlier errors.
+    fn wrong_type(&self, found: &str, expected: &str) -> Error {
         let place = match self.structs.last() {
             Some(name) if !self.fields.is_empty() => {
                 format!("Go struct field {name}.{}", self.fields.join("."))
             }
             _ => "Go value".to_owned(),
         };
-        self.save(Error::Mismatch(format!(
-            "json: cannot unmarshal {found} into {place} of type {expected}"
-        )));
-        Value::Null
+        Error::Mismatch(format!("json: cannot unmarshal {found} into {place} of type {expected}"))
     }
 
     fn save(&mut self, error: Error) {

@@ -59,7 +59,7 @@ const WITHOUT_NAMESPACE: [&str; 5] =
 /// The fields of a resource that field selectors can use, name and namespace first.
 pub(super) fn fields(group: &str, plural: &str, namespaced: bool) -> Vec<&'static str> {
     let mut all = vec!["metadata.name"];
-    if namespaced || !WITHOUT_NAMESPACE.contains(&plural) {
+    if plural != "podcertificaterequests" && (namespaced || !WITHOUT_NAMESPACE.contains(&plural)) {
         all.push("metadata.namespace");
     }
     let extra = SELECTABLE.iter().find(|(g, p, _)| *g == group && *p == plural);

@@ -1,12 +1,15 @@
 //! Unified diffs of lines.
 
-use std::ops::Range;
+use std::{collections::HashMap, ops::Range};
 
 /// Context lines before and after a change.
 const CONTEXT: usize = 3;
 
 /// Pairs of lines that are compared. Longer texts with more changes are shown as one change.
 const MAX_PAIRS: usize = 1 << 20;
+
+/// Lines of a text from which on its frequent lines start no common block.
+const LONG_TEXT: usize = 200;
 
 /// A run of equal lines, or of changed ones.
 struct Run {
@@ -80,76 +83,86 @@ fn hunk(old: &[String], new: &[String], runs: &[Run], out: &mut String) {
 
 /// Divides both texts into runs, equal and changed ones alternating.
 fn runs(old: &[String], new: &[String]) -> Vec<Run> {
-    let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
-    let rest = old.len().min(new.len()) - head;
-    let tail = old.iter().rev().zip(new.iter().rev()).take(rest).take_while(|(a, b)| a == b);
-    let tail = tail.count();
-    let (old_end, new_end) = (old.len() - tail, new.len() - tail);
+    let mut matcher = Matcher::new(old, new);
     let mut blocks = Vec::new();
-    if (old_end - head) * (new_end - head) <= MAX_PAIRS {
-        common_blocks(old, new, head..old_end, head..new_end, &mut blocks);
+    let mut ranges = vec![(0..old.len(), 0..new.len())];
+    while let Some((left, right)) = ranges.pop() {
+        let block = matcher.longest(&left, &right);
+        if block.length > 0 {
+            ranges.push((left.start..block.old_start, right.start..block.new_start));
+            ranges.push((
+                block.old_start + block.length..left.end,
+                block.new_start + block.length..right.end,
+            ));
+            blocks.push(block);
+        }
     }
+    blocks.sort_by_key(|block| block.old_start);
     let mut runs: Vec<Run> = Vec::new();
     let mut add = |is_equal, old: Range<usize>, new: Range<usize>| match runs.last_mut() {
         _ if old.is_empty() && new.is_empty() => {}
         Some(run) if run.is_equal == is_equal => (run.old.end, run.new.end) = (old.end, new.end),
         _ => runs.push(Run { is_equal, old, new }),
     };
-    add(true, 0..head, 0..head);
-    let (mut i, mut j) = (head, head);
+    let (mut i, mut j) = (0, 0);
     for Block { old_start, new_start, length } in blocks {
         add(false, i..old_start, j..new_start);
         (i, j) = (old_start + length, new_start + length);
         add(true, old_start..i, new_start..j);
     }
-    add(false, i..old_end, j..new_end);
-    add(true, old_end..old.len(), new_end..new.len());
+    add(false, i..old.len(), j..new.len());
     runs
 }
 
-/// Finds common blocks of two ranges of lines: the longest one, then those before and after it. This is upstream's
-/// algorithm, which doesn't always find the smallest difference.
-fn common_blocks(
-    old: &[String],
-    new: &[String],
-    old_range: Range<usize>,
-    new_range: Range<usize>,
-    blocks: &mut Vec<Block>,
-) {
-    let block = longest(old, new, &old_range, &new_range);
-    let Block { old_start, new_start, length } = block;
-    if length == 0 {
-        return;
-    }
-    common_blocks(old, new, old_range.start..old_start, new_range.start..new_start, blocks);
-    blocks.push(block);
-    let (old_rest, new_rest) = (old_start + length, new_start + length);
-    common_blocks(old, new, old_rest..old_range.end, new_rest..new_range.end, blocks);
+/// Finds common blocks by upstream's algorithm, which doesn't always lead to the smallest difference.
+struct Matcher<'a> {
+    old: &'a [String],
+    new: &'a [String],
+    /// Positions of the new lines, except for the frequent ones of a long text.
+    positions: HashMap<&'a str, Vec<usize>>,
+    pairs: usize,
 }
 
-/// Finds the first of the longest common blocks.
-fn longest(
-    old: &[String],
-    new: &[String],
-    old_range: &Range<usize>,
-    new_range: &Range<usize>,
-) -> Block {
-    let mut longest = Block { old_start: 0, new_start: 0, length: 0 };
-    // Length of the common block that ends with the previous old line and each new line.
-    let mut previous = vec![0; new_range.len() + 1];
-    for i in old_range.clone() {
-        let mut lengths = vec![0; new_range.len() + 1];
-        for (at, j) in new_range.clone().enumerate() {
-            if old[i] == new[j] {
-                let length = previous[at] + 1;
-                lengths[at + 1] = length;
-                if length > longest.length {
-                    longest =
-                        Block { old_start: i + 1 - length, new_start: j + 1 - length, length };
+impl<'a> Matcher<'a> {
+    fn new(old: &'a [String], new: &'a [String]) -> Self {
+        let mut positions = HashMap::<&str, Vec<usize>>::new();
+        for (at, line) in new.iter().enumerate() {
+            positions.entry(line).or_default().push(at);
+        }
+        positions.retain(|_, all| new.len() < LONG_TEXT || all.len() <= new.len() / 100 + 1);
+        Self { old, new, positions, pairs: 0 }
+    }
+
+    /// Finds the first of the longest common blocks without frequent lines, and extends it by them.
+    fn longest(&mut self, left: &Range<usize>, right: &Range<usize>) -> Block {
+        let (mut i, mut j, mut length) = (left.start, right.start, 0);
+        // Lengths of the common blocks that end with the previous old line, by their end in the new text.
+        let mut previous = HashMap::<usize, usize>::new();
+        for line in left.clone() {
+            let equal = self.positions.get(self.old[line].as_str()).map_or(&[][..], Vec::as_slice);
+            self.pairs += equal.len() + 1;
+            if self.pairs > MAX_PAIRS {
+                break;
+            }
+            let mut lengths = HashMap::new();
+            for at in equal.iter().filter(|at| right.contains(at)) {
+                let found = previous.get(at).unwrap_or(&0) + 1;
+                lengths.insert(at + 1, found);
+                if found > length {
+                    (i, j, length) = (line + 1 - found, at + 1 - found, found);
                 }
             }
+            previous = lengths;
         }
-        previous = lengths;
+        while i > left.start && j > right.start && self.old[i - 1] == self.new[j - 1] {
+            (i, j, length) = (i - 1, j - 1, length + 1);
+        }
+        while i + length < left.end
+            && j + length < right.end
+            && self.old[i + length] == self.new[j + length]
+        {
+            length += 1;
+        }
+        Block { old_start: i, new_start: j, length }
     }
-    longest
 }

@@ -4,6 +4,8 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
+use crate::facts::{Field, Ty};
+
 static TYPES: LazyLock<HashMap<&str, &str>> = LazyLock::new(|| {
     include_str!("internal_types.txt").lines().filter_map(|line| line.split_once(' ')).collect()
 });
@@ -33,4 +35,21 @@ pub(super) fn fields(type_name: &str) -> Option<impl Iterator<Item = InternalFie
 fn capitalized(name: &str) -> String {
     let (first, rest) = name.split_at(name.len().min(1));
     format!("{}{rest}", first.to_uppercase())
+}
+
+/// JSON names of versioned types that are not declared in the order of their protobuf numbers.
+static ORDERS: LazyLock<HashMap<&str, Vec<&str>>> = LazyLock::new(|| {
+    let lines = include_str!("field_order.txt").lines().filter_map(|line| line.split_once(' '));
+    lines.map(|(name, fields)| (name, fields.split(' ').collect())).collect()
+});
+
+/// The fields of a versioned struct in the order in which Go encodes them.
+pub(crate) fn declared_fields(ty: Ty<'_>) -> Vec<&Field> {
+    let mut fields: Vec<&Field> = ty.as_struct().into_iter().flat_map(|s| &s.fields).collect();
+    let order = ORDERS.get(ty.name());
+    fields.sort_by_cached_key(|field| {
+        let position = order.and_then(|names| names.iter().position(|name| *name == field.json));
+        (position, field.number, field.json != "kind")
+    });
+    fields
 }

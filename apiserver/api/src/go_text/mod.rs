@@ -7,9 +7,13 @@ mod quote;
 mod selector;
 mod value;
 
-pub(crate) use self::value::{json_type, syntax, type_name};
+pub(crate) use self::{
+    internal_types::declared_fields,
+    object::json,
+    value::{json_type, syntax, type_name},
+};
 pub use self::{
-    object::{difference, shown},
+    object::{difference, shown, shown_list},
     quote::quoted,
     selector::label_selector,
     value::{group_version_kind, plain},

@@ -21,6 +21,12 @@ pub fn shown(type_name: &str, value: &Value) -> String {
     out.lines.concat()
 }
 
+/// Formats a list of values of a named type; an empty one is `null`.
+pub fn shown_list(type_name: &str, items: &[Value]) -> String {
+    let items: Vec<String> = items.iter().map(|item| shown(type_name, item)).collect();
+    if items.is_empty() { "null".to_owned() } else { format!("[{}]", items.join(",")) }
+}
+
 fn lines(ty: Ty<'_>, value: &Value) -> Vec<String> {
     let mut out = Writer { lines: vec![String::new()], is_indented: true };
     out.value(ty, value, false, 0);
@@ -107,7 +113,7 @@ impl Writer {
 /// The fields of a struct. Upstream formats its internal types, whose fields have no JSON names, and inlines
 /// `metadata`. Types of `apimachinery` are not internal: they have JSON names and omit empty fields.
 fn parts<'a>(ty: Ty<'a>, s: &'a Struct, value: &'a Value) -> Vec<Part<'a>> {
-    let Some(fields) = internal_types::fields(ty.name()) else { return versioned(ty, s, value) };
+    let Some(fields) = internal_types::fields(ty.name()) else { return versioned(ty, value) };
     let mut out = Vec::new();
     for internal in fields {
         let inner = value.get(internal.json).unwrap_or(&Value::Null);
@@ -130,9 +136,8 @@ fn parts<'a>(ty: Ty<'a>, s: &'a Struct, value: &'a Value) -> Vec<Part<'a>> {
 }
 
 /// The fields of a struct with JSON names that are set.
-fn versioned<'a>(ty: Ty<'a>, s: &'a Struct, value: &'a Value) -> Vec<Part<'a>> {
-    let mut fields: Vec<_> = s.fields.iter().collect();
-    fields.sort_by_key(|field| field.number);
+fn versioned<'a>(ty: Ty<'a>, value: &'a Value) -> Vec<Part<'a>> {
+    let fields = internal_types::declared_fields(ty);
     let set = fields.into_iter().filter_map(|field| {
         let value = value.get(field.json.as_ref()).filter(|value| !value.is_null())?;
         Some((field, value))
@@ -147,7 +152,7 @@ fn versioned<'a>(ty: Ty<'a>, s: &'a Struct, value: &'a Value) -> Vec<Part<'a>> {
 }
 
 /// Encodes JSON with Go's escape sequences.
-fn json(value: &Value) -> String {
+pub(crate) fn json(value: &Value) -> String {
     let text = value.to_string();
     text.replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
 }

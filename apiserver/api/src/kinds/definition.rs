@@ -28,6 +28,8 @@ pub(crate) struct KindDef {
     pub(crate) name_rule: NameRule,
     /// Whether updates check `metadata.generateName` by `name_rule`, because they repeat the validation of a new object.
     pub(crate) update_checks_name: bool,
+    /// Checks of metadata in a write to `status`, beyond those for all kinds.
+    pub(crate) status_metadata: StatusMetadata,
     /// Whether the metadata of a new object is validated.
     pub(crate) validates_metadata: fn(&Value) -> bool,
     /// Whether quantities in maps are resource lists, which are rounded up to thousandths.
@@ -41,6 +43,8 @@ pub(crate) struct KindDef {
     pub(crate) validate_create: fn(&Value, &mut Errors),
     /// Validates an update: the new object, then the old one.
     pub(crate) validate_update: fn(&Value, &Value, &mut Errors),
+    /// Validates a write to the subresource `status`, after `validate_update`.
+    pub(crate) validate_status: fn(&Value, &Value, &mut Errors),
     /// Warnings about a new object, or about an update of the second one.
     pub(crate) warnings: fn(&Value, Option<&Value>) -> Vec<String>,
     /// Computes the cells of an object's row in a Table, in the order of its resource's columns.
@@ -52,6 +56,14 @@ pub(crate) struct KindDef {
     pub(crate) no_effect: Option<NoEffect>,
 }
 
+/// Metadata that the validation of a status covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StatusMetadata {
+    None,
+    Finalizers,
+    FinalizersAndName,
+}
+
 impl KindDef {
     pub(crate) const DEFAULT: KindDef = KindDef {
         group: Cow::Borrowed(""),
@@ -59,12 +71,14 @@ impl KindDef {
         is_stored: true,
         name_rule: metadata::subdomain,
         update_checks_name: true,
+        status_metadata: StatusMetadata::Finalizers,
         validates_metadata: |_| true,
         has_resource_lists: true,
         defaults: |_| {},
         validate_first: |_, _| {},
         validate_create: |_, _| {},
         validate_update: |_, _, _| {},
+        validate_status: |_, _, _| {},
         warnings: |_, _| Vec::new(),
         cells: row::cells_by_heading,
         row_order: None,

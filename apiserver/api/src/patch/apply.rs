@@ -1,5 +1,7 @@
 //! [`Apply`]: one server-side apply. The rules are described in the [parent module](super).
 
+use std::{borrow::Cow, collections::BTreeMap};
+
 use serde_json::Value;
 
 use super::{
@@ -117,7 +119,7 @@ impl Apply<'_> {
         let owned = Owned { set, api_version: self.api_version.to_owned(), time };
         managed.0.insert(manager.clone(), owned);
         let new = match &last {
-            Some(last) => self.prune(merged, &managed, &last.set),
+            Some(last) => self.prune(&merged, &managed, last).unwrap_or(merged),
             None => merged,
         };
         let write = WriteVersion {
@@ -145,21 +147,53 @@ impl Apply<'_> {
         Ok((new, managed))
     }
 
-    /// Removes fields that the manager applied before, if no manager owns them now.
-    fn prune(&self, merged: Value, managed: &ManagedFields, last: &Set) -> Value {
-        if last.is_empty() {
-            return merged;
+    /// Removes fields that the manager applied before, if no manager owns them now. Each set of fields is used in its
+    /// own version. `None` if nothing was applied before, or in a version that no longer exists.
+    fn prune(&self, merged: &Value, managed: &ManagedFields, last: &Owned) -> Option<Value> {
+        if last.set.is_empty() {
+            return None;
         }
-        let shape = Shape::Known(self.ty);
-        let named = |set: &Set| with_named_fields(shape, set);
-        let last = named(last);
-        let remaining = remove(shape, &merged, &last);
-        let owned = managed.0.values().fold(Set::default(), |all, owned| all.union(&owned.set));
-        let all = named(&field_set(shape, &merged));
-        let kept = named(&field_set(shape, &remaining)).union(&named(&owned));
-        let pruned = remove(shape, &merged, &all.difference(&kept));
-        let removed = all.difference(&named(&field_set(shape, &pruned)));
-        remove(shape, &merged, &removed.intersection(&last))
+        let fields_of = |shape, object: &Value| with_named_fields(shape, &field_set(shape, object));
+        // Conversion needs the identity of the object, which has no owner.
+        let without = |shape, object: &Value, set: &Set| {
+            let mut rest = remove(shape, object, set);
+            for path in ["/apiVersion", "/kind", "/metadata/name", "/metadata/namespace"] {
+                fields::copy(&mut rest, object, path);
+            }
+            rest
+        };
+        let (whole, shape) = self.in_version(merged, &last.api_version)?;
+        let applied = with_named_fields(shape, &last.set);
+        let mut pruned = without(shape, &whole, &applied);
+        let mut by_version = BTreeMap::<&str, Set>::new();
+        for owned in managed.0.values() {
+            let all = by_version.entry(&owned.api_version).or_default();
+            *all = all.union(&owned.set);
+        }
+        let first = by_version.remove_entry(last.api_version.as_str());
+        for (version, owned) in first.into_iter().chain(by_version) {
+            let Some((whole, shape)) = self.in_version(merged, version) else { continue };
+            let kept = fields_of(shape, &self.in_version(&pruned, version)?.0)
+                .union(&with_named_fields(shape, &owned));
+            pruned = without(shape, &whole, &fields_of(shape, &whole).difference(&kept));
+        }
+        let kept = fields_of(shape, &self.in_version(&pruned, &last.api_version)?.0);
+        let removed = fields_of(shape, &whole).difference(&kept).intersection(&applied);
+        Some(self.in_version(&without(shape, &whole, &removed), self.api_version)?.0.into_owned())
+    }
+
+    fn in_version<'v>(
+        &self,
+        object: &'v Value,
+        api_version: &str,
+    ) -> Option<(Cow<'v, Value>, Shape<'_>)> {
+        if api_version == self.api_version
+            && object.get("apiVersion").is_none_or(|own| own == api_version)
+        {
+            return Some((Cow::Borrowed(object), Shape::Known(self.ty)));
+        }
+        let (object, ty) = self.convert.convert(object, api_version)?;
+        Some((Cow::Owned(object), Shape::Known(ty)))
     }
 
     /// Fields that client-side apply owns: those of its annotation that have not changed since.

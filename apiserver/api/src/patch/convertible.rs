@@ -1,13 +1,12 @@
 //! Checks whether a patched document can be converted to its Go type. Upstream's converter has other errors than its
 //! decoder.
-//!
-//! The decoder checks types that have their own text format: times and quantities.
 
 use serde_json::Value;
 
 use crate::{
+    codec::{self, Strictness},
     facts::{Node, Scalar, Ty},
-    go_text::type_name,
+    go_text::{declared_fields, type_name},
 };
 
 /// Returns the error about the first value that has the wrong type for its field.
@@ -18,8 +17,10 @@ pub fn convertible(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     match ty.node() {
         Node::Struct(_) => match value {
             Value::Object(map) => {
-                let known = map.iter().filter_map(|(key, value)| Some((ty.child(key)?.1, value)));
-                known.into_iter().try_for_each(|(ty, value)| convertible(ty, value))
+                let mut known = declared_fields(ty)
+                    .into_iter()
+                    .filter_map(|field| Some((ty.at(field.ty), map.get(field.json.as_ref())?)));
+                known.try_for_each(|(ty, value)| convertible(ty, value))
             }
             other => Err(format!("cannot restore struct from: {}", go_kind(other))),
         },
@@ -35,11 +36,20 @@ pub fn convertible(ty: Ty<'_>, value: &Value) -> Result<(), String> {
             }
             other => Err(format!("cannot restore map from {}", go_kind(other))),
         },
-        Node::Scalar(scalar) => convertible_scalar(*scalar, value),
+        Node::Scalar(
+            Scalar::Time
+            | Scalar::MicroTime
+            | Scalar::Duration
+            | Scalar::IntOrString
+            | Scalar::Quantity,
+        ) => codec::decode_value(ty, value.clone(), Vec::new(), Strictness::Ignore)
+            .map(drop)
+            .map_err(|error| error.to_string()),
+        Node::Scalar(scalar) => convertible_scalar(ty, *scalar, value),
     }
 }
 
-fn convertible_scalar(scalar: Scalar, value: &Value) -> Result<(), String> {
+fn convertible_scalar(ty: Ty<'_>, scalar: Scalar, value: &Value) -> Result<(), String> {
     let is_whole = |n: &serde_json::Number| n.as_f64().is_some_and(|f| f.fract() == 0.0);
     let expected = match (scalar, value) {
         (Scalar::String, Value::String(_)) | (Scalar::Bool, Value::Bool(_)) => return Ok(()),
@@ -48,7 +58,13 @@ fn convertible_scalar(scalar: Scalar, value: &Value) -> Result<(), String> {
         }
         (Scalar::Float64, Value::Number(_)) => return Ok(()),
         (Scalar::Bytes, Value::String(text)) => return bytes(text),
-        (Scalar::Bytes, other) if !other.is_array() => {
+        (Scalar::Bytes, Value::Array(items))
+            if items.iter().all(|item| item.is_number() || item.is_null()) =>
+        {
+            return Ok(());
+        }
+        (Scalar::Bytes, Value::Array(_)) => "uint8",
+        (Scalar::Bytes, other) => {
             return Err(format!("cannot restore slice from {}", go_kind(other)));
         }
         (Scalar::String, _) => "string",
@@ -66,7 +82,7 @@ fn convertible_scalar(scalar: Scalar, value: &Value) -> Result<(), String> {
         _ => false,
     };
     if is_similar {
-        return Err(format!("cannot convert {} to {expected}", type_name(value)));
+        return Err(format!("cannot convert {} to {}", type_name(value), codec::go_type(ty)));
     }
     Err(format!("unrecognized type: {expected}"))
 }

@@ -24,6 +24,8 @@ pub enum ResetFields {
     AllButStatus,
     /// `spec` and `status`: writes of an object whose spec is immutable.
     SpecAndStatus,
+    /// Fields by their paths.
+    Paths(&'static [&'static [&'static str]]),
 }
 
 impl ResetFields {
@@ -34,6 +36,7 @@ impl ResetFields {
             Self::None => return set.clone(),
             Self::Status => reset.insert_fields(&["status"]),
             Self::Spec => reset.insert_fields(&["spec"]),
+            Self::Paths(paths) => paths.iter().for_each(|path| reset.insert_fields(path)),
             Self::SpecAndStatus => {
                 reset.insert_fields(&["spec"]);
                 reset.insert_fields(&["status"]);

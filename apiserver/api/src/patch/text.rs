@@ -5,8 +5,9 @@ use serde_json::Value;
 
 use super::field_path::{Element, Set};
 use crate::{
-    facts::{Member, Node, Struct, Ty},
+    facts::{Node, Ty},
     fields::unescaped,
+    go_text::{declared_fields, json},
 };
 
 /// Formats a document. `touched` has the objects on the path of a change.
@@ -66,8 +67,10 @@ fn write(out: &mut String, ty: Option<Ty<'_>>, value: &Value, touched: Option<&S
         Value::Object(map) => {
             let mut keys: Vec<&String> = map.keys().collect();
             keys.sort();
-            if !sorted && let Some((ty, s)) = ty.and_then(|ty| Some((ty, ty.as_struct()?))) {
-                keys.sort_by_key(|key| position(ty, s, key));
+            if !sorted && let Some(fields) = ty.map(declared_fields) {
+                keys.sort_by_key(|key| {
+                    fields.iter().position(|field| field.json == key.as_str()).unwrap_or(usize::MAX)
+                });
             }
             out.push('{');
             for (at, key) in keys.into_iter().enumerate() {
@@ -84,7 +87,7 @@ fn write(out: &mut String, ty: Option<Ty<'_>>, value: &Value, touched: Option<&S
             }
             out.push('}');
         }
-        other => out.push_str(&other.to_string()),
+        other => out.push_str(&json(other)),
     }
 }
 
@@ -94,38 +97,6 @@ fn below<'a>(ty: Ty<'a>, key: &str) -> Option<Ty<'a>> {
         Node::Map(map) => Some(ty.at(map.value)),
         Node::List(_) | Node::Scalar(_) => None,
     }
-}
-
-/// Fields of a container that are not declared in the order of their numbers, with their position in tenths.
-const CONTAINER: [(&str, u32); 6] = [
-    ("envFrom", 65),
-    ("resizePolicy", 81),
-    ("restartPolicy", 82),
-    ("volumeDevices", 91),
-    ("startupProbe", 111),
-    ("terminationMessagePolicy", 131),
-];
-
-/// Position of a field in its Go type, in tenths: kind and apiVersion first, then by protobuf number. Almost all fields
-/// are declared in that order.
-fn position(ty: Ty<'_>, s: &Struct, key: &str) -> u32 {
-    match key {
-        "kind" if s.field("metadata").is_some() => return 0,
-        "apiVersion" if s.field("metadata").is_some() => return 1,
-        _ => {}
-    }
-    let is_container = s.field("image").is_some() && s.field("volumeMounts").is_some();
-    let known = CONTAINER.iter().find(|(name, _)| is_container && *name == key);
-    if let Some((_, position)) = known {
-        return *position;
-    }
-    let number = s.members.iter().find(|(_, member)| match member {
-        Member::Field(at) => s.fields.get(*at).is_some_and(|field| field.json == key),
-        Member::Embed(at) => {
-            s.embeds.get(*at).is_some_and(|embed| ty.at(embed.ty).child(key).is_some())
-        }
-    });
-    number.map_or(u32::MAX, |(number, _)| number * 10)
 }
 
 #[cfg(test)]

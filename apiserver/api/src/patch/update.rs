@@ -6,6 +6,7 @@ use super::{
     managed_fields::{ManagedFields, Manager, Operation, Owned},
     ownership::{Changes, WriteVersion, remove_changed, without_metadata},
     reset_fields::ResetFields,
+    typed::{Shape, has_keys},
     version_converter::VersionConverter,
 };
 use crate::{
@@ -41,6 +42,9 @@ impl Update<'_> {
         fields::remove(new, MANAGED_FIELDS);
         if managed.0.is_empty() && old.is_some() {
             return;
+        }
+        if !has_keys(Shape::Known(self.ty), new) {
+            return fields::copy(new, old.unwrap_or(&Value::Null), MANAGED_FIELDS);
         }
         let zero = if old.is_none() { zero(self.ty) } else { Value::Null };
         self.change_owners(&mut managed, old.unwrap_or(&zero), new);

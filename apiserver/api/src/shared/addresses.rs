@@ -140,7 +140,7 @@ pub(crate) fn validate_cidr(text: &str, path: &Path<'_>, errors: &mut Errors) {
 
 /// Checks that an address can be an endpoint: it is neither unspecified, loopback nor link-local.
 pub(crate) fn validate_endpoint_ip(text: &str, path: &Path<'_>, errors: &mut Errors) {
-    let Ok(ip) = text.parse::<IpAddr>() else {
+    let Some(ip) = parse_lenient(text).map(|ip| ip.to_canonical()) else {
         errors.invalid(path, text, "must be a valid IP address");
         return;
     };
@@ -187,6 +187,16 @@ pub(crate) fn cidr_warning(path: &str, text: &str) -> Option<String> {
              ({canonical:?})"
         )
     })
+}
+
+/// Whether a text is an address, even one in a form that is rejected.
+pub(crate) fn is_ip(text: &str) -> bool {
+    parse_lenient(text).is_some()
+}
+
+/// Whether a text is a range, even one in a form that is rejected.
+pub(crate) fn is_cidr(text: &str) -> bool {
+    check_cidr(text) != Err(AddressError::NotACidr)
 }
 
 #[cfg(test)]

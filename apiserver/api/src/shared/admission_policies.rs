@@ -53,9 +53,13 @@ fn param_kind(kind: &Value, path: &Path<'_>, errors: &mut Errors) {
     } else {
         let (group, version) = split_api_version(version);
         if !group.is_empty() {
-            errors.invalid_each(&at, group, meta::dns1123_subdomain(group));
+            errors.invalid_joined(&at, group, &meta::dns1123_subdomain(group), ",");
         }
-        errors.invalid_each(&at, version, meta::dns1035_label(version));
+        if version.is_empty() {
+            errors.invalid(&at, text(kind, "apiVersion"), "version must be specified");
+        } else {
+            errors.invalid_joined(&at, version, &meta::dns1035_label(version), ",");
+        }
     }
     let name = text(kind, "kind");
     let at = path.child("kind");
@@ -80,7 +84,8 @@ pub(crate) fn validate_variables(
     let has_params = !get(spec, "paramKind").is_null();
     let conditions = Environment::match_conditions().with_params(has_params);
     admission_rules::validate_match_conditions(spec, &conditions, path, errors);
-    let mut environment = conditions.with_variables();
+    let has_variables = !list(spec, "variables").is_empty() || !list(spec, "mutations").is_empty();
+    let mut environment = if has_variables { conditions.with_variables() } else { conditions };
     let path = path.child("variables");
     for (at, one) in list(spec, "variables").iter().enumerate() {
         let path = path.index(at);
@@ -102,9 +107,10 @@ pub(crate) fn validate_variables(
             &under,
             errors,
         );
-        if let Some(program) = program {
-            environment.add_variable(name, program.output_type().clone());
-        }
+        environment.add_variable(
+            name,
+            program.map_or(cel::Type::Dyn, |program| program.output_type().clone()),
+        );
     }
     environment
 }

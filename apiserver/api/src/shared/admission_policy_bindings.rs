@@ -45,7 +45,7 @@ fn param_ref(reference: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     let at = path.child("parameterNotFoundAction");
     match get(reference, "parameterNotFoundAction").as_str() {
-        None => errors.required(&at, ""),
+        None | Some("") => errors.required(&at, ""),
         Some(action) => errors.one_of(&at, action, &["Deny", "Allow"]),
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     admission_expressions::{Environment, Output},
-    fields::{get, list, list_mut, set_if_null, set_if_zero, text, texts},
+    fields::{get, list, list_mut, set_if_null, text, texts},
     meta,
     shared::label_selector,
     status::{Errors, Path},
@@ -43,15 +43,7 @@ pub(crate) fn validate(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
             }
         }
     }
-    let under = path.child("resources");
-    if list(rule, "resources").is_empty() {
-        errors.required(&under, "");
-    }
-    for (at, value) in texts(rule, "resources").into_iter().enumerate() {
-        if value.is_empty() {
-            errors.required(&under.index(at), "");
-        }
-    }
+    resources(&texts(rule, "resources"), &path.child("resources"), errors);
     if let Some(scope) = get(rule, "scope").as_str() {
         errors.one_of(&path.child("scope"), scope, &["*", "Cluster", "Namespaced"]);
     }
@@ -65,6 +57,10 @@ pub(crate) fn validate_match_conditions(
     errors: &mut Errors,
 ) {
     let path = path.child("matchConditions");
+    let count = list(holder, "matchConditions").len();
+    if count > 64 {
+        errors.too_many(&path, count, 64);
+    }
     let mut names = BTreeSet::new();
     for (at, one) in list(holder, "matchConditions").iter().enumerate() {
         let path = path.index(at);
@@ -138,7 +134,7 @@ pub(crate) fn set_defaults(rule: &mut Value) {
 }
 
 pub(crate) fn set_match_resources_defaults(resources: &mut Value) {
-    set_if_zero(resources, "matchPolicy", "Equivalent");
+    set_if_null(resources, "matchPolicy", "Equivalent");
     set_if_null(resources, "namespaceSelector", json!({}));
     set_if_null(resources, "objectSelector", json!({}));
     for key in ["resourceRules", "excludeResourceRules"] {
@@ -154,5 +150,40 @@ pub(crate) fn validate_mutating(constraints: &Value, path: &Path<'_>, errors: &m
         for operation in texts(rule, "operations") {
             errors.one_of(&path, operation, &["*", "CONNECT", "CREATE", "UPDATE"]);
         }
+    }
+}
+
+/// Validates the resources of a rule: wildcards must not cover later entries.
+fn resources(all: &[&str], path: &Path<'_>, errors: &mut Errors) {
+    if all.is_empty() {
+        errors.required(path, "");
+    }
+    let mut seen = BTreeSet::new();
+    for (at, name) in all.iter().copied().enumerate() {
+        if name.is_empty() {
+            errors.required(&path.index(at), "");
+        }
+        let Some((resource, subresource)) = name.split_once('/') else { continue };
+        for wildcard in [format!("{resource}/*"), format!("*/{subresource}")] {
+            if seen.contains(wildcard.as_str()) {
+                errors.invalid(
+                    &path.index(at),
+                    name,
+                    &format!("if '{wildcard}' is present, must not specify {name}"),
+                );
+            }
+        }
+        seen.insert(name);
+    }
+    if all.len() > 1 && all.contains(&"*/*") {
+        errors.invalid(path, all, "if '*/*' is present, must not specify other resources");
+    }
+    let last = all.iter().rfind(|name| !name.is_empty() && !name.contains('/'));
+    if all.contains(&"*") && last != Some(&"*") {
+        errors.invalid(
+            path,
+            all,
+            "if '*' is present, must not specify other resources without subresources",
+        );
     }
 }

@@ -99,7 +99,7 @@ fn qualified_domain(name: &str, path: &Path<'_>, errors: &mut Errors) {
     }
     let messages = meta::dns1123_subdomain(name);
     if !messages.is_empty() {
-        errors.invalid_each(path, name, messages);
+        errors.invalid_joined(path, name, &messages, ",");
     } else if name.split('.').count() < 3 {
         let why = "should be a domain with at least three segments separated by dots";
         errors.invalid(path, name, why);
@@ -116,28 +116,49 @@ fn client(config: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-fn url(url: &str, path: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn url(url: &str, path: &Path<'_>, errors: &mut Errors) {
     let form = "; desired format: https://host[/path]";
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    if scheme != "https" {
-        let why = format!("'https' is the only allowed URL scheme{form}");
-        errors.invalid(path, scheme, &why);
+    let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let is_scheme = |text: &str| {
+        text.starts_with(|c: char| c.is_ascii_alphabetic())
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+    };
+    let (scheme, rest) =
+        rest.split_once(':').filter(|(scheme, _)| is_scheme(scheme)).unwrap_or(("", rest));
+    let first_segment = |text| str::split(text, '/').next().unwrap_or_default();
+    let malformed = [
+        (url.contains(|c: char| c.is_ascii_control()), "net/url: invalid control character in URL"),
+        (url.starts_with(':'), "missing protocol scheme"),
+        (
+            scheme.is_empty() && first_segment(rest).contains(':'),
+            "first path segment in URL cannot contain colon",
+        ),
+    ];
+    if let Some((_, why)) = malformed.into_iter().find(|(holds, _)| *holds) {
+        return errors
+            .required(path, &format!("url must be a valid URL: parse {url:?}: {why}{form}"));
     }
-    let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
-    let (authority, tail) = rest.split_at(end);
-    let host = authority.rsplit('@').next().unwrap_or_default();
-    if scheme.is_empty() || host.is_empty() {
+    if !scheme.eq_ignore_ascii_case("https") {
+        errors.invalid(
+            path,
+            scheme.to_lowercase(),
+            &format!("'https' is the only allowed URL scheme{form}"),
+        );
+    }
+    let authority = rest.strip_prefix("//").map_or("", first_segment);
+    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    if host.is_empty() {
         errors.invalid(path, "", &format!("host must be specified{form}"));
     }
-    if let Some((user, _)) = authority.rsplit_once('@') {
-        errors.invalid(path, user, "user information is not permitted in the URL");
-    }
-    if let Some((_, fragment)) = tail.split_once('#') {
-        errors.invalid(path, fragment, "fragments are not permitted in the URL");
-    }
-    let query = tail.split('#').next().and_then(|t| t.split_once('?')).map(|(_, query)| query);
-    if let Some(query) = query.filter(|query| !query.is_empty()) {
-        errors.invalid(path, query, "query parameters are not permitted in the URL");
+    for (part, subject) in [
+        (user, "user information is"),
+        (fragment, "fragments are"),
+        (query, "query parameters are"),
+    ] {
+        if !part.is_empty() {
+            errors.invalid(path, part, &format!("{subject} not permitted in the URL"));
+        }
     }
 }
 
@@ -165,7 +186,7 @@ fn service(service: &Value, path: &Path<'_>, errors: &mut Errors) {
     if !value.starts_with('/') {
         errors.invalid(&at, value, "must start with a '/'");
     }
-    let bare = value.get(1..).unwrap_or_default();
+    let bare = value.get(1..).unwrap_or(value);
     let bare = bare.strip_suffix('/').unwrap_or(bare);
     for (index, segment) in bare.split('/').enumerate() {
         if segment.is_empty() {

@@ -20,14 +20,23 @@ pub(crate) fn validate(all: &[Value], path: &Path<'_>, errors: &mut Errors) {
         } else {
             errors.invalid_each(&path.child("type"), kind, meta::qualified_name(kind));
         }
-        errors.one_of(&path.child("status"), text(one, "status"), &["False", "True", "Unknown"]);
-        errors.not_negative(&path.child("observedGeneration"), integer(one, "observedGeneration"));
+        match text(one, "status") {
+            "" => errors.required(&path.child("status"), ""),
+            status => errors.one_of(&path.child("status"), status, &["False", "True", "Unknown"]),
+        }
+        if let Some(number) = integer(one, "observedGeneration").filter(|number| *number < 0) {
+            errors.invalid(
+                &path.child("observedGeneration"),
+                number,
+                "must be greater than or equal to zero",
+            );
+        }
         if text(one, "lastTransitionTime").is_empty() {
             errors.required(&path.child("lastTransitionTime"), "");
         }
         let reason = text(one, "reason");
         if reason.is_empty() {
-            errors.required(&path.child("reason"), "must not be empty");
+            errors.required(&path.child("reason"), "");
         } else if !is_reason(reason) {
             let why = "a condition reason must start with alphabetic character, optionally \
                        followed by a string of alphanumeric characters or '_,:', and must end with \
@@ -35,6 +44,9 @@ pub(crate) fn validate(all: &[Value], path: &Path<'_>, errors: &mut Errors) {
                        'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for \
                        validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
             errors.invalid(&path.child("reason"), reason, why);
+        }
+        if reason.len() > 1024 {
+            errors.too_long(&path.child("reason"), 1024);
         }
         if text(one, "message").len() > 32 * 1024 {
             errors.too_long(&path.child("message"), 32 * 1024);

@@ -1,6 +1,6 @@
 //! Specs of device claims, in ResourceClaims and ResourceClaimTemplates.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -18,13 +18,17 @@ const MAX_DOMAIN: usize = 63;
 
 /// Names of the requests in a claim, and of their alternatives.
 pub(crate) fn request_names(devices: &Value) -> BTreeSet<String> {
+    // The last one of several requests with a name counts.
+    let requests: BTreeMap<&str, &Value> =
+        list(devices, "requests").iter().map(|request| (text(request, "name"), request)).collect();
     let mut out = BTreeSet::new();
-    for request in list(devices, "requests") {
-        let name = text(request, "name");
+    for (name, request) in requests.into_iter().filter(|(name, _)| !name.contains('/')) {
         out.insert(name.to_owned());
-        for part in list(request, "firstAvailable") {
-            out.insert(format!("{name}/{}", text(part, "name")));
-        }
+        out.extend(
+            list(request, "firstAvailable")
+                .iter()
+                .map(|part| format!("{name}/{}", text(part, "name"))),
+        );
     }
     out
 }
@@ -69,23 +73,29 @@ fn request(request: &Value, path: &Path<'_>, errors: &mut Errors) {
         (false, false) => {
             let why = format!("{why}, but multiple fields are set");
             errors.invalid(path, Value::Null, &why);
+            errors.only_declarative(|errors| {
+                device_request(exactly, false, &path.child("exactly"), errors);
+                alternatives(parts, path, errors);
+            });
         }
         (false, true) => device_request(exactly, false, &path.child("exactly"), errors),
-        (true, false) => {
-            let under = path.child("firstAvailable");
-            let parts = devices::at_most(parts, MAX_ALTERNATIVES, &under, errors);
-            let mut seen = BTreeSet::new();
-            for (at, part) in parts.iter().enumerate() {
-                let path = under.index(at);
-                let name = text(part, "name");
-                errors.invalid_each(&path.child("name"), name, meta::dns1123_label(name));
-                device_request(part, true, &path, errors);
-                if !seen.insert(name) {
-                    let type_name = "io.k8s.api.resource.v1.DeviceSubRequest";
-                    let shown = ordered_as(type_name, part);
-                    errors.declarative(|errors| errors.duplicate_raw(&path, shown));
-                }
-            }
+        (true, false) => alternatives(parts, path, errors),
+    }
+}
+
+fn alternatives(parts: &[Value], path: &Path<'_>, errors: &mut Errors) {
+    let under = path.child("firstAvailable");
+    let parts = devices::at_most(parts, MAX_ALTERNATIVES, &under, errors);
+    let mut seen = BTreeSet::new();
+    for (at, part) in parts.iter().enumerate() {
+        let path = under.index(at);
+        let name = text(part, "name");
+        errors.invalid_each(&path.child("name"), name, meta::dns1123_label(name));
+        device_request(part, true, &path, errors);
+        if !seen.insert(name) {
+            let type_name = "io.k8s.api.resource.v1.DeviceSubRequest";
+            let shown = ordered_as(type_name, part);
+            errors.declarative(|errors| errors.duplicate_raw(&path, shown));
         }
     }
 }
@@ -115,6 +125,10 @@ fn device_request(request: &Value, is_alternative: bool, path: &Path<'_>, errors
             errors.not_supported(&path.child("allocationMode"), other, &["All", "ExactCount"]);
         }),
     }
+    validate_tolerations(request, path, errors);
+}
+
+pub(crate) fn validate_tolerations(request: &Value, path: &Path<'_>, errors: &mut Errors) {
     let under = path.child("tolerations");
     for (at, toleration) in list(request, "tolerations").iter().enumerate() {
         self::toleration(toleration, &under.index(at), errors);
@@ -176,7 +190,7 @@ pub(crate) fn validate_request_reference(
             errors.invalid_each(path, part, meta::dns1123_label(part));
         }
     }
-    if !names.contains(name) {
+    if !names.contains(name) || name.matches('/').count() > 1 {
         let why = "must be the name of a request in the claim or the name of a request and a \
                    subrequest separated by '/'";
         errors.invalid(path, name, why);

@@ -1,11 +1,13 @@
 //! Parts of device classes, claims and slices: names, selectors, configuration, taints.
 
+use std::collections::HashSet;
+
 use cel::limits;
 use serde_json::Value;
 
 use crate::{
     cel_library::device_selector::DeviceSelector,
-    fields::{get, has, list, text},
+    fields::{get, has, list, text, texts},
     meta,
     status::{Errors, FieldError, Path},
 };
@@ -25,19 +27,17 @@ const MAX_PARAMETERS: usize = 10 << 10;
 /// Items of lists in classes and claims.
 const MAX_ITEMS: usize = 32;
 
+const MAX_BINDING_CONDITIONS: usize = 4;
+
 pub(crate) const TAINT_EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
 /// Checks the name of a driver, which may have upper-case letters.
 pub(crate) fn driver_name_errors(name: &str) -> Vec<String> {
-    if meta::dns1123_subdomain(&name.to_lowercase()).is_empty() {
-        return Vec::new();
-    }
-    vec![
-        "an RFC 1123 subdomain must consist of alphanumeric characters, '-' or '.', and must start \
+    let pattern = "an RFC 1123 subdomain must consist of alphanumeric characters, '-' or '.', and must start \
          and end with an alphanumeric character (e.g. 'Example.com', regex used for validation is \
-         '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
-            .to_owned(),
-    ]
+         '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
+    let messages = meta::long_name(&name.to_lowercase()).into_iter();
+    messages.map(|why| if why.contains("RFC 1123") { pattern.to_owned() } else { why }).collect()
 }
 
 /// Validates the name of a driver where upstream has hand-written validation.
@@ -205,4 +205,30 @@ pub(crate) fn validate_taint(taint: &Value, path: &Path<'_>, errors: &mut Errors
         "" => errors.required(&path.child("effect"), ""),
         effect => errors.one_of(&path.child("effect"), effect, &TAINT_EFFECTS),
     });
+}
+
+/// Validates the conditions that a device must meet before its Pod starts, and those for a failure.
+pub(crate) fn validate_binding_conditions(device: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let (conditions, failures) = ("bindingConditions", "bindingFailureConditions");
+    let required: HashSet<&str> = texts(device, conditions).into_iter().collect();
+    for (key, other) in [(conditions, failures), (failures, conditions)] {
+        let under = path.child(key);
+        let checked = at_most(list(device, key), MAX_BINDING_CONDITIONS, &under, errors).len();
+        let mut seen = HashSet::new();
+        for (at, condition) in texts(device, key).into_iter().enumerate() {
+            let path = under.index(at);
+            if at < checked {
+                errors.invalid_each(&path, condition, meta::qualified_name(condition));
+            }
+            if !seen.insert(condition) {
+                errors.duplicate(&path, condition);
+            }
+            if key == failures && required.contains(condition) {
+                errors.invalid(&path, condition, &format!("{key} must not overlap with {other}"));
+            }
+        }
+        if seen.is_empty() && !list(device, other).is_empty() {
+            errors.invalid(&under, Value::Null, &format!("{key} are required to use {other}"));
+        }
+    }
 }

@@ -54,14 +54,24 @@ pub(crate) fn validate_field_ref(
         errors.required(&at, "");
         return;
     }
+    let version = text(field, "apiVersion");
+    if version != "v1" {
+        return errors.invalid(
+            &at,
+            name,
+            &format!("error converting fieldPath: unsupported pod version: {version}"),
+        );
+    }
     if let Some((base, key)) = name.strip_suffix("']").and_then(|n| n.split_once("['")) {
         match base {
             "metadata.annotations" => {
-                errors.invalid_each(&at, key, meta::qualified_name(&key.to_lowercase()));
+                errors.invalid_each(path, key, meta::qualified_name(&key.to_lowercase()));
             }
-            "metadata.labels" => errors.invalid_each(&at, key, meta::qualified_name(key)),
+            "metadata.labels" => errors.invalid_each(path, key, meta::qualified_name(key)),
             _ => {
-                let why = format!("{base} does not support subscript");
+                let why = format!(
+                    "error converting fieldPath: field label does not support subscript: {name}"
+                );
                 errors.invalid(&at, name, &why);
             }
         }

@@ -17,6 +17,14 @@ const MAX_NOTE: usize = 1024;
 
 /// The namespace must be that of the referenced object.
 pub(crate) fn validate_create(object: &Value, errors: &mut Errors) {
+    validate_common(object, errors);
+    if text(object, "apiVersion") == "events.k8s.io/v1" {
+        events_api_fields(object, errors);
+    }
+}
+
+/// Validates what applies to both groups and to updates.
+fn validate_common(object: &Value, errors: &mut Errors) {
     let is_events_api = text(object, "apiVersion") == "events.k8s.io/v1";
     let reference = if is_events_api { "regarding" } else { "involvedObject" };
     if has(object, "eventTime") {
@@ -26,13 +34,10 @@ pub(crate) fn validate_create(object: &Value, errors: &mut Errors) {
             let path = Path::new("involvedObject");
             errors.invalid(&path.child("namespace"), referenced, "does not match event.namespace");
         }
-        with_event_time(object, is_events_api, errors);
+        description(object, is_events_api, errors);
         return;
     }
     reference_namespace(object, reference, errors);
-    if is_events_api {
-        events_api_fields(object, errors);
-    }
 }
 
 fn reference_namespace(object: &Value, reference: &str, errors: &mut Errors) {
@@ -47,13 +52,6 @@ fn reference_namespace(object: &Value, reference: &str, errors: &mut Errors) {
         }
     } else if referenced != namespace {
         errors.invalid(&path, referenced, "does not match event.namespace");
-    }
-}
-
-fn with_event_time(object: &Value, is_events_api: bool, errors: &mut Errors) {
-    description(object, is_events_api, errors);
-    if is_events_api {
-        events_api_fields(object, errors);
     }
 }
 
@@ -129,15 +127,13 @@ fn events_api_fields(object: &Value, errors: &mut Errors) {
 
 /// Only the series of an Event with `eventTime` can change.
 pub(crate) fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
+    validate_common(new, errors);
     if text(new, "apiVersion") != "events.k8s.io/v1" {
-        return validate_create(new, errors);
+        return;
     }
-    if has(new, "eventTime") {
-        description(new, true, errors);
-    } else {
-        reference_namespace(new, "regarding", errors);
+    if get(new, "series") != get(old, "series") {
+        series(new, errors);
     }
-    series(new, errors);
     for (key, shown) in [
         ("regarding", "involvedObject"),
         ("reason", "reason"),

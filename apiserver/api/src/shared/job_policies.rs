@@ -177,6 +177,7 @@ fn success_rule(spec: &Value, rule: &Value, path: &Path<'_>, errors: &mut Errors
         match count_indexes(text, completions) {
             Ok(number) => total = Some(number),
             Err(why) => {
+                total = Some(0);
                 let why = format!("error parsing succeededIndexes: {why}");
                 errors.invalid(&path.child("succeededIndexes"), text, &why);
             }
@@ -199,7 +200,7 @@ fn success_rule(spec: &Value, rule: &Value, path: &Path<'_>, errors: &mut Errors
 }
 
 /// Counts the indexes of a list such as `0,2-4`.
-fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
+pub(crate) fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
     let mut total = 0;
     let mut previous: Option<i64> = None;
     if text.is_empty() {

@@ -50,13 +50,13 @@ pub(crate) fn validate(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             let why = "only \"Never\" is supported when podFailurePolicy is specified";
             errors.invalid(&at_policy, policy, why);
         }
-        _ => {}
+        _ => errors.one_of(&at_policy, policy, &["OnFailure", "Never"]),
     }
 }
 
 /// Validates the fields of Jobs whose Pods have an index.
 fn indexed(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let mode = text(spec, "completionMode");
+    let mode = spec["completionMode"].as_str().unwrap_or("NonIndexed");
     let completions = integer(spec, "completions");
     let parallelism = integer(spec, "parallelism").unwrap_or(0);
     let failed = integer(spec, "maxFailedIndexes");
@@ -68,10 +68,10 @@ fn indexed(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             errors.required(&path.child("backoffLimitPerIndex"), why);
         }
     }
-    if !matches!(mode, "" | "NonIndexed" | "Indexed") {
+    if !matches!(mode, "NonIndexed" | "Indexed") {
         errors.not_supported(&path.child("completionMode"), mode, &["NonIndexed", "Indexed"]);
     }
-    if matches!(mode, "" | "NonIndexed") {
+    if mode == "NonIndexed" {
         for key in ["backoffLimitPerIndex", "maxFailedIndexes"] {
             if has(spec, key) {
                 let why = "requires indexed completion mode";
@@ -126,7 +126,7 @@ fn manager(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 fn replacement(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let policy = text(spec, "podReplacementPolicy");
-    if policy.is_empty() {
+    if !has(spec, "podReplacementPolicy") {
         return;
     }
     let at = path.child("podReplacementPolicy");

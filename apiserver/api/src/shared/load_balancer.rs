@@ -19,10 +19,17 @@ pub(crate) fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Erro
         if !ip.is_empty() {
             addresses::validate_ip(ip, &path.child("ip"), errors);
         }
+        match entry["ipMode"].as_str() {
+            Some(_) if ip.is_empty() => {
+                errors.forbidden(&path.child("ipMode"), "may not be specified when `ip` is not set")
+            }
+            Some(mode) => errors.one_of(&path.child("ipMode"), mode, &["Proxy", "VIP"]),
+            None => {}
+        }
         if host.is_empty() {
             continue;
         }
-        if host.parse::<std::net::IpAddr>().is_ok() {
+        if addresses::is_ip(host) {
             let why = "must be a DNS name, not an IP address";
             errors.invalid(&path.child("hostname"), host, why);
         }

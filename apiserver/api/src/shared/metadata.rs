@@ -42,6 +42,11 @@ pub(crate) fn path_segment(name: &str, prefix: bool) -> Vec<String> {
     meta::path_segment(name)
 }
 
+/// Names and prefixes that can be a segment of a URL path.
+pub(crate) fn whole_segment(name: &str, _prefix: bool) -> Vec<String> {
+    meta::path_segment(name)
+}
+
 /// Names that are not validated.
 pub(crate) fn any(_name: &str, _prefix: bool) -> Vec<String> {
     Vec::new()
@@ -187,7 +192,7 @@ fn owners(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
         let version = text(owner, "apiVersion");
         if version.is_empty() {
             errors.required(&path.child("apiVersion"), "must not be empty");
-        } else if version.matches('/').count() > 1 {
+        } else if version.matches('/').count() > 1 || version.ends_with('/') {
             let why = "must be <group>/<version> or <version>";
             errors.invalid(&path.child("apiVersion"), version, why);
         }
@@ -219,10 +224,7 @@ fn owners(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// Formats an owner reference, with the fields in the order of the Go struct.
 fn shown_owner(owner: &Value) -> String {
-    let order = ["apiVersion", "kind", "name", "uid", "controller", "blockOwnerDeletion"];
-    let parts = order.iter().filter(|key| has(owner, key));
-    let parts = parts.map(|key| format!("\"{key}\":{}", get(owner, key)));
-    format!("{{{}}}", parts.collect::<Vec<_>>().join(","))
+    crate::status::ordered_as("io.k8s.apimachinery.pkg.apis.meta.v1.OwnerReference", owner)
 }
 
 fn finalizers(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -29,7 +29,10 @@ pub(crate) fn validate(spec: &Value, name: &str, path: &Path<'_>, errors: &mut E
     }
     affinity(spec, path, errors);
     source(spec, name, path, errors);
-    if has(spec, "local") && !has(spec, "nodeAffinity") {
+    if has(spec, "local")
+        && !errors.is_forbidden(&path.child("local"))
+        && !has(spec, "nodeAffinity")
+    {
         let why = "Local volume requires node affinity";
         errors.required(&path.child("nodeAffinity"), why);
     }
@@ -71,7 +74,7 @@ pub(crate) fn validate_inline(spec: &Value, path: &Path<'_>, errors: &mut Errors
         errors.forbidden(&path.child("nodeAffinity"), INLINE);
     }
     source(spec, "", path, errors);
-    if has(spec, "local") {
+    if has(spec, "local") && !errors.is_forbidden(&path.child("local")) {
         let why = "Local volume requires node affinity";
         errors.required(&path.child("nodeAffinity"), why);
     }
@@ -83,6 +86,7 @@ pub(crate) fn validate_inline(spec: &Value, path: &Path<'_>, errors: &mut Errors
             "may not specify volumeMode other than Filesystem in the context of inline volumes";
         errors.forbidden(&path.child("volumeMode"), why);
     }
+    attributes_class(spec, path, errors);
 }
 
 fn access_modes(spec: &Value, path: &Path<'_>, errors: &mut Errors) {

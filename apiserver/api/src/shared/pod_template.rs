@@ -18,7 +18,7 @@ pub(crate) fn validate(template: &Value, path: &Path<'_>, errors: &mut Errors) {
     let under = path.child("spec");
     let spec = get(template, "spec");
     app_armor_annotations::validate_annotations(metadata, spec, path, errors);
-    pod_spec::validate(spec, 0, &under, errors);
+    pod_spec::validate(spec, &under, errors);
     if !list(spec, "ephemeralContainers").is_empty() {
         let why = "ephemeral containers not allowed in pod template";
         errors.forbidden(&under.child("ephemeralContainers"), why);

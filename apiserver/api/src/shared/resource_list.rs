@@ -12,7 +12,7 @@ use crate::{
 const CONTAINER_RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
 /// Known resources without a domain.
-const STANDARD_RESOURCES: [&str; 28] = [
+const STANDARD_RESOURCES: [&str; 20] = [
     "cpu",
     "memory",
     "ephemeral-storage",
@@ -33,14 +33,6 @@ const STANDARD_RESOURCES: [&str; 28] = [
     "requests.storage",
     "services.nodeports",
     "services.loadbalancers",
-    "attachable-volumes-aws-ebs",
-    "endpoints",
-    "namespaces",
-    "nodes",
-    "limitranges",
-    "podtemplates",
-    "serviceaccounts",
-    "bindings",
 ];
 
 /// Checks the name of a resource.
@@ -64,9 +56,7 @@ fn is_standard(name: &str) -> bool {
 /// Checks the name of a container's resource.
 pub(crate) fn container_name_errors(name: &str) -> Vec<String> {
     let mut out = name_errors(name);
-    if !meta::qualified_name(name).is_empty() {
-        return out;
-    }
+
     if !name.contains('/') {
         if !CONTAINER_RESOURCES.contains(&name) && !name.starts_with("hugepages-") {
             out.push("must be a standard resource for containers".to_owned());
@@ -77,7 +67,7 @@ pub(crate) fn container_name_errors(name: &str) -> Vec<String> {
     out
 }
 
-fn is_native(name: &str) -> bool {
+pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 

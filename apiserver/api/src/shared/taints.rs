@@ -33,7 +33,7 @@ pub(crate) fn validate_toleration(one: &Value, path: &Path<'_>, errors: &mut Err
         errors.invalid(&path.child("effect"), effect, why);
     }
     match operator {
-        "Equal" | "" => errors.invalid_each(&at, value, meta::label_value(value)),
+        "Equal" | "" => errors.invalid_joined(&at, value, &meta::label_value(value), ";"),
         "Exists" => {
             if !value.is_empty() {
                 errors.invalid(&at, value, "value must be empty when `operator` is 'Exists'");

@@ -55,6 +55,9 @@ pub(crate) fn validate_template(spec: &Value, path: &Path<'_>, kind: &str, error
         let shown = label_selector::shown(get(spec, "selector"));
         let why = if kind == "StatefulSet" { "" } else { "invalid label selector" };
         errors.invalid_raw(&path.child("selector"), shown, why);
+        if kind == "StatefulSet" {
+            validate_long_running(template, &under, kind, errors);
+        }
         return;
     }
     validate_template_labels(spec, template, &under, errors);

@@ -38,6 +38,19 @@ impl Errors {
         self.declarative.append(&mut errors.declarative);
     }
 
+    /// Removes the errors about a field.
+    pub(crate) fn tolerate(&mut self, field: &str) {
+        self.handwritten.retain(|error| error.field != field);
+    }
+
+    /// Whether a field was reported as forbidden.
+    pub(crate) fn is_forbidden(&self, path: &Path<'_>) -> bool {
+        let field = path.to_string();
+        self.handwritten
+            .iter()
+            .any(|error| error.field == field && error.kind == super::field::Kind::Forbidden)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.handwritten.len()
     }
@@ -109,6 +122,28 @@ impl Errors {
     pub(crate) fn invalid_each(&mut self, path: &Path<'_>, value: &str, details: Vec<String>) {
         for detail in details {
             self.invalid(path, value, &detail);
+        }
+    }
+
+    /// Reports all details about one value as one error.
+    pub(crate) fn invalid_joined(
+        &mut self,
+        path: &Path<'_>,
+        value: &str,
+        details: &[String],
+        separator: &str,
+    ) {
+        if !details.is_empty() {
+            self.invalid(path, value, &details.join(separator));
+        }
+    }
+
+    /// Checks a value of an enumeration that must not be empty.
+    pub(crate) fn required_one_of(&mut self, path: &Path<'_>, value: &str, supported: &[&str]) {
+        if value.is_empty() {
+            self.required(path, "");
+        } else {
+            self.one_of(path, value, supported);
         }
     }
 

@@ -5,8 +5,8 @@ use std::fmt;
 use serde_json::Value;
 
 use crate::{
-    facts::{Member, Node, Ty, registry},
-    go_text::quoted,
+    facts::{Node, Ty, registry},
+    go_text::{declared_fields, json, quoted},
 };
 
 /// The kind of an error about a field.
@@ -200,7 +200,7 @@ impl FieldError {
             Bad::Omitted => title.to_owned(),
             Bad::Raw(text) => format!("{title}: {text}"),
             Bad::Value(Value::String(text)) => format!("{title}: {}", quoted(text)),
-            Bad::Value(value) => format!("{title}: {value}"),
+            Bad::Value(value) => format!("{title}: {}", json(value)),
         };
         if !self.detail.is_empty() {
             out.push_str(": ");
@@ -221,16 +221,11 @@ pub(crate) fn ordered_as(type_name: &str, value: &Value) -> String {
     registry().find(type_name).map_or_else(|| value.to_string(), |ty| ordered(ty, value))
 }
 
-/// Formats a value as Go encodes it: fields in the order of their protobuf numbers.
+/// Formats a value as Go encodes it: fields in the order of their declaration.
 pub fn ordered(ty: Ty<'_>, value: &Value) -> String {
     match (ty.node(), value) {
-        (Node::Struct(s), Value::Object(map)) => {
-            let numbered = s.members.iter().filter_map(|(_, member)| match member {
-                Member::Field(at) => s.fields.get(*at),
-                Member::Embed(_) => None,
-            });
-            let rest = s.fields.iter().filter(|field| field.number == 0);
-            let parts = numbered.chain(rest).filter_map(|field| {
+        (Node::Struct(_), Value::Object(map)) => {
+            let parts = declared_fields(ty).into_iter().filter_map(|field| {
                 let value = map.get(field.json.as_ref())?;
                 let shown = ordered(ty.at(field.ty), value);
                 Some(format!("{}:{shown}", Value::from(field.json.as_ref())))
@@ -241,7 +236,7 @@ pub fn ordered(ty: Ty<'_>, value: &Value) -> String {
             let items = items.iter().map(|item| ordered(ty.at(list.elem), item));
             format!("[{}]", items.collect::<Vec<_>>().join(","))
         }
-        _ => value.to_string(),
+        _ => json(value),
     }
 }
 

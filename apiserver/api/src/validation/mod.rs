@@ -12,7 +12,10 @@ use serde_json::Value;
 
 use crate::{
     facts::Gvk,
-    kinds::{self, definition::KindDef},
+    kinds::{
+        self,
+        definition::{KindDef, StatusMetadata},
+    },
     shared::metadata,
     status::{Errors, FieldError},
 };
@@ -49,10 +52,17 @@ pub fn object_create(gvk: Gvk<'_>, namespaced: bool, object: &Value) -> Vec<Fiel
     errors.finish()
 }
 
-/// Upstream's libraries for custom resources and aggregation accept finalizers without a domain.
+/// Kinds that upstream validates with its generic library accept finalizers without a domain.
 fn requires_finalizer_domain(gvk: Gvk<'_>, definition: &KindDef) -> bool {
     definition.kind == gvk.kind
-        && !matches!(gvk.group, "apiextensions.k8s.io" | "apiregistration.k8s.io")
+        && !matches!(
+            gvk.group,
+            "apiextensions.k8s.io"
+                | "apiregistration.k8s.io"
+                | "admissionregistration.k8s.io"
+                | "coordination.k8s.io"
+                | "node.k8s.io"
+        )
 }
 
 /// Validates an update of `old` to `new`, of the object or of its subresource `status`.
@@ -70,12 +80,27 @@ pub fn object_update(gvk: Gvk<'_>, new: &Value, old: &Value, is_status: bool) ->
     }
     metadata::validate_update(new, old, &mut errors);
     metadata::validate_prefix(new, metadata::path_segment, &mut errors);
-    if definition.update_checks_name && !is_status {
+    if definition.update_checks_name
+        && (!is_status || definition.status_metadata == StatusMetadata::FinalizersAndName)
+    {
         metadata::validate_prefix(new, definition.name_rule, &mut errors);
     }
-    if requires_finalizer_domain(gvk, definition) {
+    if requires_finalizer_domain(gvk, definition)
+        && (definition.validates_metadata)(new)
+        && !(is_status && definition.status_metadata == StatusMetadata::None)
+    {
         metadata::validate_finalizer_domains(new, &mut errors);
     }
     (definition.validate_update)(new, old, &mut errors);
+    if is_status {
+        (definition.validate_status)(new, old, &mut errors);
+    }
+    errors.finish()
+}
+
+/// Validates only what the server needs before anything else, such as the addresses to allocate.
+pub fn object_first(gvk: Gvk<'_>, object: &Value) -> Vec<FieldError> {
+    let mut errors = Errors::default();
+    (kinds::definition(gvk).validate_first)(object, &mut errors);
     errors.finish()
 }

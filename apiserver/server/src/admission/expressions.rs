@@ -45,7 +45,7 @@ impl Variables {
         kind: &Kind,
         object: Option<&Value>,
     ) -> Result<Self, Status> {
-        let mut request = review::request(review, kind, object, "").await?["request"].take();
+        let mut request = review::request(review, kind, object, "").await?;
         let mut take = |name: &str| {
             request.as_object_mut().and_then(|request| request.remove(name)).unwrap_or_default()
         };

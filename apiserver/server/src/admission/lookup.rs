@@ -37,3 +37,13 @@ pub(super) async fn all(
     let decoded: Result<Vec<Value>, _> = decoded.collect();
     decoded.map_err(|error| Status::internal(&error.to_string()))
 }
+
+/// Checks that a name can be that of an object, in the words of upstream's client.
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    let messages = api::meta::path_segment(name);
+    if messages.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("invalid resource name {name:?}: [{}]", messages.join(" ")))
+    }
+}

@@ -40,6 +40,7 @@ async fn class(review: &Review<'_>, pod: &Value) -> Result<Option<Value>, Status
     if name.is_empty() {
         return Ok(None);
     }
+    lookup::check_name(name).map_err(|why| Status::new(500, "", &why))?;
     let class = lookup::object(review.call, "node.k8s.io", "runtimeclasses", "", name).await?;
     let missing = || {
         let why = format!("pod rejected: RuntimeClass {name:?} not found");

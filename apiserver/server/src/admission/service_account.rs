@@ -91,9 +91,10 @@ async fn find_account(review: &Review<'_>, pod: &Value, name: &str) -> Result<Va
             break;
         }
     }
-    let why = format!(
-        "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
-    );
+    let why = lookup::check_name(name)
+        .err()
+        .unwrap_or_else(|| format!("serviceaccount {name:?} not found"));
+    let why = format!("error looking up service account {namespace}/{name}: {why}");
     Err(review.forbidden(Some(pod), &why))
 }
 

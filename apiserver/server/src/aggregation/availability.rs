@@ -71,19 +71,22 @@ async fn check(server: &Server, service: &Service) -> Check {
         let text = format!("service/{name} in {namespace:?} is not present");
         return Err(("ServiceNotFound", text));
     };
-    let mut ports = fields::list(&found, "/spec/ports").iter();
-    let wanted = ports.find(|one| fields::integer(one, "/port") == Some((*port).into()));
-    let Some(wanted) = wanted else {
-        let text = format!("service/{name} in {namespace:?} is not listening on port {port}");
-        return Err(("ServicePortError", text));
-    };
-    let port_name = fields::text(wanted, "/name");
-    let ready = endpoints::endpoints(server, namespace, name, port_name).await.unwrap_or_default();
-    if ready.is_empty() && fields::text(&found, "/spec/type") != "ExternalName" {
-        let text = format!(
-            "endpoints for service/{name} in {namespace:?} have no addresses with port name {port_name:?}"
-        );
-        return Err(("MissingEndpoints", text));
+    if fields::text(&found, "/spec/type") != "ExternalName" {
+        let mut ports = fields::list(&found, "/spec/ports").iter();
+        let wanted = ports.find(|one| fields::integer(one, "/port") == Some((*port).into()));
+        let Some(wanted) = wanted else {
+            let text = format!("service/{name} in {namespace:?} is not listening on port {port}");
+            return Err(("ServicePortError", text));
+        };
+        let port_name = fields::text(wanted, "/name");
+        let ready =
+            endpoints::endpoints(server, namespace, name, port_name).await.unwrap_or_default();
+        if ready.is_empty() {
+            let text = format!(
+                "endpoints for service/{name} in {namespace:?} have no addresses with port name {port_name:?}"
+            );
+            return Err(("MissingEndpoints", text));
+        }
     }
     let path = format!("/apis/{}/{}", service.group, service.version);
     let discovered = fetch(server, service, &path, "").await.and_then(|response| {
@@ -141,6 +144,15 @@ async fn write(
     }
     if new == old {
         return Ok(());
+    }
+    if let Some(kind) = server.kinds.load().any_version(GROUP, "apiservices") {
+        crate::managers::record(
+            &kind,
+            &crate::request_info::Subresource::Status,
+            Some(&old),
+            &mut new,
+            "kube-apiserver",
+        );
     }
     let txn = Txn {
         compares: vec![Compare::Revision(key.clone(), item.revision)],

@@ -18,7 +18,7 @@ use crate::server::Server;
 
 /// Timeout of a conversion webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Versions of ConversionReview that are spoken, best first.
+/// Versions of ConversionReview that are spoken. The webhook's order decides.
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// Conversion of one definition's objects.
@@ -51,7 +51,9 @@ impl CustomConverter {
         let webhook = conversion.filter(by_webhook).map(|conversion| {
             let client = conversion.pointer("/webhook/clientConfig").unwrap_or(&Value::Null);
             let known = fields::texts(conversion, "/webhook/conversionReviewVersions");
-            let version = REVIEW_VERSIONS.iter().find(|version| known.contains(version));
+            let version = known
+                .iter()
+                .find_map(|name| REVIEW_VERSIONS.iter().find(|version| *version == name));
             Webhook {
                 server: server.clone(),
                 client: Backend::from_client_config(client).map_err(|error| error.to_string()),
@@ -114,6 +116,15 @@ impl Converter for CustomConverter {
             status
         })?;
         Ok(objects)
+    }
+
+    fn has_webhook(&self) -> bool {
+        self.webhook.is_some()
+    }
+
+    async fn convert_part(&self, kind: &Kind, mut object: Value) -> Result<Value, Status> {
+        self.between_versions(kind, std::slice::from_mut(&mut object)).await?;
+        Ok(object)
     }
 
     async fn to_storage(&self, kind: &Kind, object: &Value) -> Result<Option<Value>, Status> {

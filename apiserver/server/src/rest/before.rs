@@ -125,7 +125,11 @@ pub fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(), Stat
     }
     ctx.kind.strategy.prepare_update(ctx, object, old);
     canonical(ctx, object)?;
-    is_counted |= counts(rules.generation, object, old);
+    let form = |object| ctx.kind.strategy.validated_form(object);
+    is_counted |= match form(&*object).zip(form(old)) {
+        Some(((_, new), (_, old))) => counts(rules.generation, &new, &old),
+        None => counts(rules.generation, object, old),
+    };
     if *ctx.subresource != Subresource::Status && is_counted {
         let generation = fields::integer(old, "/metadata/generation").unwrap_or(0);
         fields::set(object, "/metadata/generation", generation + 1);
@@ -164,6 +168,12 @@ fn reset(ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
         map.extend(metadata.map(|metadata| ("metadata".to_owned(), metadata)));
     }
     *object = kept;
+    let rules = ctx.kind.strategy.rules();
+    if rules.status_reset_fields == api::patch::ResetFields::AllButStatus {
+        for key in rules.status_kept_metadata {
+            fields::copy(object, old, &format!("/metadata/{key}"));
+        }
+    }
 }
 
 /// Whether a change increments `metadata.generation`.
@@ -206,12 +216,13 @@ pub fn canonical(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
 }
 
 /// Validates an object; 422 with all errors.
-pub fn validate(
+pub async fn validate(
     call: &Call,
     ctx: &Ctx<'_>,
     new: &Value,
     old: Option<&Value>,
 ) -> Result<(), Status> {
+    let forbidden = ctx.kind.strategy.validate_in_cluster(ctx, new, old).await?;
     let form = |object: &Value| ctx.kind.strategy.validated_form(object);
     let namespaced = call.kind.resource.namespaced;
     let is_status = *ctx.subresource == Subresource::Status;
@@ -239,6 +250,7 @@ pub fn validate(
         findings.warnings.into_iter().for_each(|warning| call.warn(warning));
     }
     errors.extend(ctx.kind.strategy.validate(ctx, new, old));
+    errors.splice(..0, forbidden);
     if errors.is_empty() {
         let mut advice = api::warnings::object(ctx.gvk(), new, old);
         advice.extend(ctx.kind.strategy.warnings(ctx, new, old));

@@ -15,10 +15,14 @@ use crate::managers;
 const ATTEMPTS: usize = 16;
 
 pub async fn create(call: &Call) -> Result<Answer, Status> {
+    input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let mut object = input::object(call, options.strictness)?;
     input::check_namespace(call, &mut object)?;
-    check_revision(&object)?;
+
+    if !options.dry_run {
+        check_revision(&object)?;
+    }
     let (object, revision) = store(call, object, &options).await?;
     Ok(created(object, revision, options.dry_run))
 }
@@ -79,7 +83,7 @@ async fn make(
     before::unique_owners(call, &mut mutated, false);
     // Fields that plugins and the strategy add have no owner: only the client's fields do.
     if let Some(manager) = &manager {
-        managers::updated(&ctx, None, &mut mutated, manager);
+        managers::updated(&ctx, None, &mut mutated, manager).await;
     }
     admission::mutate(call, Operation::Create, Some(&mut mutated), None, dry_run).await?;
     let mut last = None;
@@ -90,7 +94,7 @@ async fn make(
         }
         let mut object = mutated.clone();
         before::create(&ctx, &mut object)?;
-        before::validate(call, &ctx, &object, None)?;
+        before::validate(call, &ctx, &object, None).await?;
         ctx.kind.strategy.complete(&mut object);
         admission::validate(call, Operation::Create, Some(&object), None, dry_run).await?;
         let review = Review::new(call, Operation::Create, None, dry_run);

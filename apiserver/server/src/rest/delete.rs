@@ -56,17 +56,23 @@ pub fn warn_of_orphans(call: &Call, options: &DeleteOptions) {
     }
 }
 
-/// Reads DeleteOptions from the body, or from the query if there is none.
+/// Reads and validates the options of a deletion.
 pub fn options(call: &Call) -> Result<DeleteOptions, Status> {
-    let options = if call.body.is_empty() {
-        DeleteOptions::from_query(&call.info.query)?
-    } else {
-        let body = decode(call)?;
-        crate::audit::request(&body);
-        DeleteOptions::from_body(&body)?
-    };
+    let options = read_options(call)?;
+    if !call.body.is_empty() {
+        crate::audit::request(&options.to_value());
+    }
     options.check()?;
     Ok(options)
+}
+
+/// Reads DeleteOptions from the body, or from the query if there is none.
+pub fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
+    if call.body.is_empty() {
+        DeleteOptions::from_query(&call.info.query)
+    } else {
+        DeleteOptions::from_body(&decode(call)?)
+    }
 }
 
 /// Decodes DeleteOptions; unknown fields and versions are ignored.
@@ -301,33 +307,29 @@ pub fn check_preconditions(
     object: &Value,
     options: &DeleteOptions,
 ) -> Result<(), Status> {
-    let is = |path| fields::text(object, path);
-    let as_storage = call.kind.strategy.rules().storage_precondition_errors;
-    let refuse = |text: String| {
-        let resource = &call.kind.resource;
-        let kind = if as_storage { resource.plural } else { resource.kind };
-        Err(Status::conflict(call.kind.resource.group, kind, name, &text))
-    };
-    if let Some(uid) = options.uid.as_deref().filter(|uid| *uid != is("/metadata/uid")) {
-        if as_storage {
-            return refuse(format!(
-                "Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
-                is("/metadata/uid")
-            ));
-        }
-        return refuse(format!(
-            "the UID in the precondition ({uid}) does not match the UID in record ({}). The object \
-             might have been deleted and then recreated",
-            is("/metadata/uid")
-        ));
-    }
-    let revision = options.revision.as_deref();
-    if let Some(revision) = revision.filter(|r| *r != is("/metadata/resourceVersion")) {
-        return refuse(format!(
-            "the ResourceVersion in the precondition ({revision}) does not match the ResourceVersion \
-             in record ({}). The object might have been modified",
-            is("/metadata/resourceVersion")
-        ));
+    let resource = &call.kind.resource;
+    for (field, given, path, event) in [
+        ("UID", &options.uid, "/metadata/uid", "deleted and then recreated"),
+        ("ResourceVersion", &options.revision, "/metadata/resourceVersion", "modified"),
+    ] {
+        let own = fields::text(object, path);
+        let Some(given) = given.as_deref().filter(|given| *given != own) else { continue };
+        let (kind, text) = match call.kind.strategy.rules().storage_precondition_errors {
+            Some(word) => (
+                resource.plural,
+                format!(
+                    "{word} failed: {field} in precondition: {given}, {field} in object meta: {own}"
+                ),
+            ),
+            None => (
+                resource.kind,
+                format!(
+                    "the {field} in the precondition ({given}) does not match the {field} in record \
+                     ({own}). The object might have been {event}"
+                ),
+            ),
+        };
+        return Err(Status::conflict(resource.group, kind, name, &text));
     }
     Ok(())
 }

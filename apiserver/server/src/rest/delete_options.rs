@@ -64,6 +64,28 @@ impl DeleteOptions {
         })
     }
 
+    /// Encodes the options, as admission and audit see them.
+    pub fn to_value(&self) -> Value {
+        let mut value =
+            serde_json::json!({"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"});
+        let all: [(&str, Value); 7] = [
+            ("/gracePeriodSeconds", self.grace.into()),
+            ("/preconditions/uid", self.uid.clone().into()),
+            ("/preconditions/resourceVersion", self.revision.clone().into()),
+            ("/orphanDependents", self.orphan.into()),
+            ("/propagationPolicy", self.policy.clone().into()),
+            ("/dryRun", self.is_dry_run().then(|| self.dry_run.clone()).into()),
+            (
+                "/ignoreStoreReadErrorWithClusterBreakingPotential",
+                self.ignore_read_errors.then_some(true).into(),
+            ),
+        ];
+        for (path, option) in all.into_iter().filter(|(_, option)| !option.is_null()) {
+            api::fields::set(&mut value, path, option);
+        }
+        value
+    }
+
     pub fn is_dry_run(&self) -> bool {
         !self.dry_run.is_empty()
     }

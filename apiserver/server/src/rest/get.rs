@@ -18,7 +18,11 @@ pub async fn get(call: &Call) -> Result<Answer, Status> {
 /// Reads the requested object at least as new as the requested resourceVersion.
 pub async fn read(call: &Call) -> Result<Item, Status> {
     let text = call.info.query.text("resourceVersion");
-    let wanted = revision(text).map_err(|text| Status::new(500, "", &text))?;
+    let wanted = revision(text).map_err(|text| match call.kind.strategy.rules().ttl {
+        // Upstream reads objects that expire without its cache.
+        Some(_) => Status::bad_request(&format!("invalid resource version: {text}")),
+        None => Status::new(500, "", &text),
+    })?;
     let key = call.key(call.namespace(), &call.info.name);
     let found = if text.is_empty() {
         call.server.storage.get_latest(&key).await?

@@ -65,10 +65,7 @@ fn check_type(object: &Value, kind: &Kind) -> Result<(), Status> {
 
 /// Decodes the body as a custom object.
 fn decode_custom(call: &Call, version: &Version, strictness: Strictness) -> Result<Value, Status> {
-    let media = content_type(&call.headers);
-    let content = ContentType::from_media_type(&media);
-    let content = content.filter(|content| *content != ContentType::Protobuf);
-    let content = content.ok_or_else(unsupported)?;
+    let content = encoding(call)?;
     let decoded = version.decode(&call.body, content, strictness).map_err(|error| {
         Status::bad_request(&error.message(&call.body, &TypeMeta::default(), call.kind.gvk()))
     })?;
@@ -83,12 +80,16 @@ pub fn decode(
     gvk: Gvk<'_>,
     strictness: Strictness,
 ) -> Result<Value, Status> {
+    decode_bytes(call, ty, gvk, encoding(call)?, strictness)
+}
+
+/// The encoding of the body, if its kind has it.
+pub fn encoding(call: &Call) -> Result<ContentType, Status> {
     let media = content_type(&call.headers);
     let content = ContentType::from_media_type(&media);
     let built_in = call.kind.is_built_in();
     let content = content.filter(|content| built_in || *content != ContentType::Protobuf);
-    let content = content.ok_or_else(unsupported)?;
-    decode_bytes(call, ty, gvk, content, strictness)
+    content.ok_or_else(unsupported)
 }
 
 pub fn decode_bytes(

@@ -118,8 +118,11 @@ fn read_applied(call: &Call, problems: &mut Vec<String>) -> Result<Value, Status
     let value = if empty {
         Value::Object(Map::new())
     } else {
-        let (value, found) = codec::parse(&call.body, ContentType::Yaml)
-            .map_err(|error| Status::bad_request(&format!("error encoding patch: {error}")))?;
+        let (value, found) = codec::parse(&call.body, ContentType::Yaml).map_err(|error| {
+            Status::bad_request(&format!(
+                "error decoding patch: error converting YAML to JSON: {error}"
+            ))
+        })?;
         problems.extend(found);
         value
     };
@@ -166,8 +169,8 @@ pub(super) fn refused(error: patch::Error) -> Status {
 }
 
 impl Transform for Patcher<'_> {
-    fn apply(&self, current: &Value) -> Result<Value, Status> {
-        let mut new = self.patched(Some(current))?;
+    fn apply(&self, current: &Value, versions: &Versions<'_>) -> Result<Value, Status> {
+        let mut new = self.patched(Some(current), versions)?;
         self.check_identity(&mut new)?;
         Ok(new)
     }
@@ -195,7 +198,7 @@ impl Transform for Patcher<'_> {
 
 impl Patcher<'_> {
     /// Applies the patch; the result is canonical and has defaults.
-    fn patched(&self, current: Option<&Value>) -> Result<Value, Status> {
+    fn patched(&self, current: Option<&Value>, versions: &Versions<'_>) -> Result<Value, Status> {
         let null = Value::Null;
         let live = current.unwrap_or(&null);
         let ty = self.call.kind.ty();
@@ -221,15 +224,16 @@ impl Patcher<'_> {
             }
             Patch::Strategic(patch) => {
                 let mut new = strategic::apply(ty, live, patch).map_err(refused)?;
+
+                let quote = |_: &Value| strategic::printed(live, patch);
+                patch::convertible(ty, &new).map_err(|why| unfit(&quote(&new), &why))?;
                 // A strategic merge patch can't change apiVersion and kind.
                 for key in ["/apiVersion", "/kind"] {
                     fields::copy(&mut new, live, key);
                 }
-                let quote = |_: &Value| patch::printed(patch);
-                patch::convertible(ty, &new).map_err(|why| unfit(&patch::printed(patch), &why))?;
                 self.decode(new, &quote)?
             }
-            Patch::Apply(config) => self.applied(current, config)?,
+            Patch::Apply(config) => self.applied(current, versions, config)?,
         };
         let mut new = new;
         self.settle(&mut new)?;
@@ -299,9 +303,16 @@ impl Patcher<'_> {
         let (api_version, kind) = (api_version.as_str(), kind.as_str());
         let gvk = self.call.kind.gvk();
         // A missing kind is that of the request.
-        let is_same = api_version == gvk.api_version() && (kind == gvk.kind || kind.is_empty());
-        if is_same || api_version.is_empty() {
+        let kind = if kind.is_empty() { gvk.kind } else { kind };
+        if kind == gvk.kind && (api_version.is_empty() || api_version == gvk.api_version()) {
             return None;
+        }
+        if api_version.is_empty() {
+            return Some(format!(
+                "no kind {kind:?} is registered for the internal version of group {:?} in scheme \
+                 \"pkg/runtime/scheme.go:111\"",
+                gvk.group
+            ));
         }
         let (group, version) = split_api_version(api_version);
         let Some(ty) = registry().kind(group, version, kind) else {
@@ -311,11 +322,16 @@ impl Patcher<'_> {
             ));
         };
         let decoded = codec::decode_value(ty, new.clone(), Vec::new(), Strictness::Ignore);
-        let fits = || format!("unable to convert {kind} to {}", gvk.kind);
+        let fits = || codec::unknown_conversion(version, kind, gvk);
         Some(decoded.map_or_else(|error| error.to_string(), |_| fits()))
     }
 
-    fn applied(&self, current: Option<&Value>, config: &Value) -> Result<Value, Status> {
+    fn applied(
+        &self,
+        current: Option<&Value>,
+        versions: &Versions<'_>,
+        config: &Value,
+    ) -> Result<Value, Status> {
         let call = self.call;
         let subresource = &call.info.subresource;
         let now = api::meta::now_rfc3339();
@@ -327,7 +343,7 @@ impl Patcher<'_> {
             api_version: &call.kind.resource.api_version(),
             reset_fields: call.kind.reset_fields(subresource),
             force: self.options.force.unwrap_or(false),
-            convert: &Versions(call.kind.as_ref()),
+            convert: versions,
         };
         let new = apply.apply(current, config).map_err(refused)?;
         let unconvertible = |why: &str| {
@@ -365,6 +381,7 @@ impl Patcher<'_> {
 
     /// Checks that the patch has not changed name and namespace.
     fn check_identity(&self, new: &mut Value) -> Result<(), Status> {
+        input::check_namespace(self.call, new)?;
         let wanted = &self.call.info.name;
         if fields::text(new, "/metadata/name").is_empty() {
             return Err(Status::bad_request(&format!(
@@ -372,8 +389,7 @@ impl Patcher<'_> {
                  provided"
             )));
         }
-        input::check_name(self.call, new)?;
-        input::check_namespace(self.call, new)
+        input::check_name(self.call, new)
     }
 
     /// Creates the object that server-side apply did not find.
@@ -390,7 +406,7 @@ impl Patcher<'_> {
             );
             return Err(Status::conflict(resource.group, resource.plural, &call.info.name, &text));
         }
-        let mut new = self.patched(None)?;
+        let mut new = self.patched(None, &Versions::new(&call.kind))?;
         self.check_identity(&mut new)?;
         call.server.access.check(&call.user, &creation(call)).await?;
         let (object, revision) = create::store_owned(call, new, self.options).await?;

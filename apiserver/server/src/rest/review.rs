@@ -15,6 +15,7 @@ use crate::fields;
 use crate::managers;
 
 pub async fn create(call: &Call) -> Result<Answer, Status> {
+    input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let mut review = input::object(call, options.strictness)?;
     input::check_namespace(call, &mut review)?;
@@ -23,7 +24,7 @@ pub async fn create(call: &Call) -> Result<Answer, Status> {
     let manager = options.manager_or(call.user_agent());
     let kind = call.kind.resource.kind;
     if kind != "SelfSubjectReview" {
-        managers::updated(&call.ctx(options.dry_run), None, &mut review, &manager);
+        managers::updated(&call.ctx(options.dry_run), None, &mut review, &manager).await;
     }
     admission::validate(call, Operation::Create, Some(&review), None, options.dry_run).await?;
     let review = match kind {

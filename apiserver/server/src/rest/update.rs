@@ -9,6 +9,7 @@ use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, before, create, input};
 use crate::access::Attributes;
 use crate::admission::{self, Operation, Review};
+use crate::conversion::Versions;
 use crate::document;
 use crate::fields;
 use crate::managers;
@@ -22,7 +23,7 @@ pub(super) const ATTEMPTS: usize = 16;
 /// Change of the current object by an update or patch.
 pub trait Transform: Send + Sync {
     /// Returns the new object.
-    fn apply(&self, current: &Value) -> Result<Value, Status>;
+    fn apply(&self, current: &Value, versions: &Versions<'_>) -> Result<Value, Status>;
 
     /// Whether the client has named a resourceVersion, so that a conflict is returned instead of retried.
     fn pinned(&self) -> bool;
@@ -30,30 +31,19 @@ pub trait Transform: Send + Sync {
     /// Manager of the changed fields; `None` if the transform has set the managed fields.
     fn manager(&self) -> Option<&str>;
 
-    /// Whether the client sent the whole object, whose uid is then a precondition.
-    fn replaces(&self) -> bool {
-        false
+    /// The whole object, if the client sent it; its uid is then a precondition.
+    fn replacement(&self) -> Option<&Value> {
+        None
     }
 }
 
 struct Replace {
     object: Value,
     manager: String,
-    unconditional: bool,
-    qualified: (String, String),
 }
 
 impl Transform for Replace {
-    fn apply(&self, _current: &Value) -> Result<Value, Status> {
-        if self.revision().is_empty() && !self.unconditional {
-            let error = api::status::FieldError::invalid(
-                "metadata.resourceVersion",
-                0,
-                "must be specified for an update",
-            );
-            let name = fields::text(&self.object, "/metadata/name");
-            return Err(Status::invalid(&self.qualified.0, &self.qualified.1, name, vec![error]));
-        }
+    fn apply(&self, _current: &Value, _: &Versions<'_>) -> Result<Value, Status> {
         Ok(self.object.clone())
     }
 
@@ -65,8 +55,8 @@ impl Transform for Replace {
         Some(&self.manager)
     }
 
-    fn replaces(&self) -> bool {
-        true
+    fn replacement(&self) -> Option<&Value> {
+        Some(&self.object)
     }
 }
 
@@ -90,19 +80,13 @@ pub async fn replace(call: &Call, object: Value, options: &WriteOptions) -> Resu
     let rules = call.kind.strategy.rules();
     let manager = options.manager_or(call.user_agent());
     let upsert = rules.create_on_update && call.info.subresource.is_none();
-    let resource = &call.kind.resource;
-    let replace = Replace {
-        object,
-        manager,
-        unconditional: rules.unconditional_update,
-        qualified: (resource.group.to_owned(), resource.plural.to_owned()),
-    };
+    let replace = Replace { object, manager };
     for _ in 0..ATTEMPTS {
         match run(call, &replace, options).await {
             Err(status) if status.code == 404 && upsert => {}
             other => return other,
         }
-        check_precondition(call, &replace.object, &Value::Null)?;
+        check_precondition(call, &replace.object, &Value::Null, "uid", options.dry_run)?;
         let mut object = replace.object.clone();
         fields::remove(&mut object, "/metadata/resourceVersion");
         let wanted = Attributes { verb: "create", ..Attributes::of(&call.info) };
@@ -147,15 +131,19 @@ async fn once(
     old: &Value,
     transform: &dyn Transform,
 ) -> Result<Option<Answer>, Status> {
-    let mut new = transform.apply(old)?;
+    if let Some(replacement) = transform.replacement() {
+        check_precondition(call, replacement, old, "uid", ctx.dry_run)?;
+    }
+    let mut new = Versions::run(ctx.kind, |versions| transform.apply(old, versions)).await??;
+    require_revision(call, &new)?;
     match check_revision(&new, old, transform)? {
         Fresh::Yes => {}
         Fresh::No => return stale(call, item).await,
     }
-    check_uid(call, &new, old, transform)?;
-    before::unique_owners(call, &mut new, !transform.replaces());
+
+    before::unique_owners(call, &mut new, transform.replacement().is_none());
     match transform.manager() {
-        Some(manager) => managers::updated(ctx, Some(old), &mut new, manager),
+        Some(manager) => managers::updated(ctx, Some(old), &mut new, manager).await,
         None => managers::keep_times(&mut new, old),
     }
     let dry_run = ctx.dry_run;
@@ -163,7 +151,7 @@ async fn once(
         admission::mutate(call, Operation::Update, Some(&mut new), Some(old), dry_run).await?;
     }
     before::update(ctx, &mut new, old)?;
-    before::validate(call, ctx, &new, Some(old))?;
+    before::validate(call, ctx, &new, Some(old)).await?;
     ctx.kind.strategy.complete(&mut new);
     if !dry_run {
         // Only responses to dry runs have it.
@@ -255,33 +243,45 @@ async fn stale(call: &Call, item: &Item) -> Result<Option<Answer>, Status> {
     }
 }
 
-/// Checks the uid of a replacement.
-fn check_uid(
+/// Checks that `uid` or `resourceVersion`, if the body has it, is that of the object.
+pub fn check_precondition(
     call: &Call,
     new: &Value,
     old: &Value,
-    transform: &dyn Transform,
+    field: &str,
+    dry_run: bool,
 ) -> Result<(), Status> {
-    if !transform.replaces() {
-        return Ok(());
-    }
-    check_precondition(call, new, old)
-}
-
-/// Checks that a uid in the body is that of the object.
-pub fn check_precondition(call: &Call, new: &Value, old: &Value) -> Result<(), Status> {
-    let (given, wanted) = (fields::text(new, "/metadata/uid"), fields::text(old, "/metadata/uid"));
+    let (given, wanted) =
+        (fields::text(&new["metadata"], field), fields::text(&old["metadata"], field));
     if given.is_empty() || given == wanted {
         return Ok(());
     }
     let key = call.key(call.namespace(), &call.info.name);
-    let key = String::from_utf8_lossy(&key).into_owned();
+    let key = String::from_utf8_lossy(&key);
+    let key = key.strip_prefix(crate::storage::keys::ROOT).filter(|_| dry_run).unwrap_or(&key);
+    let name = if field == "uid" { "UID" } else { "ResourceVersion" };
     let resource = &call.kind.resource;
     let text = format!(
         "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: \
-         Precondition failed: UID in precondition: {given}, UID in object meta: {wanted}"
+         Precondition failed: {name} in precondition: {given}, {name} in object meta: {wanted}"
     );
     Err(Status::conflict(resource.group, resource.plural, &call.info.name, &text))
+}
+
+/// Rejects an object without a resourceVersion if its kind needs one.
+fn require_revision(call: &Call, new: &Value) -> Result<(), Status> {
+    let is_optional = call.kind.strategy.rules().unconditional_update
+        || call.info.subresource == Subresource::Scale;
+    if is_optional || !matches!(fields::text(new, "/metadata/resourceVersion"), "" | "0") {
+        return Ok(());
+    }
+    let error = api::status::FieldError::invalid(
+        "metadata.resourceVersion",
+        0,
+        "must be specified for an update",
+    );
+    let resource = &call.kind.resource;
+    Err(Status::invalid(resource.group, resource.plural, &call.info.name, vec![error]))
 }
 
 /// 409 in the wording that clients match.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-const ROOT: &str = "/registry";
+pub(crate) const ROOT: &str = "/registry";
 
 /// Key prefix of a resource. Core resources and a few legacy groups have no group segment, as tools for etcd expect.
 pub fn folder(group: &str, resource: &str) -> String {

@@ -16,10 +16,10 @@ use crate::access::{request_header, token_webhook};
 use crate::identity::UserInfo;
 
 /// HTTPS server that records the bodies of its requests.
-struct Remote {
+pub(super) struct Remote {
     url: String,
     authority: Authority,
-    requests: Arc<Mutex<Vec<Value>>>,
+    pub(super) requests: Arc<Mutex<Vec<Value>>>,
     shutdown: Shutdown,
     /// Certificate and key, which are loaded again when they change.
     _folder: tempfile::TempDir,
@@ -33,7 +33,7 @@ impl Drop for Remote {
 
 impl Remote {
     /// Serves the status and body that `answer` returns for a path and a body.
-    async fn start(
+    pub(super) async fn start(
         answer: impl Fn(&str, &Value) -> (u16, Value) + Clone + Send + Sync + 'static,
     ) -> Self {
         let authority = Authority::create("remote").expect("an authority");
@@ -73,6 +73,13 @@ impl Remote {
         );
         stdx::task::spawn("remote", serving);
         Self { url, authority, requests, shutdown, _folder: folder }
+    }
+
+    /// The `clientConfig` of a webhook at a path of the server.
+    pub(super) fn client_config(&self, path: &str) -> Value {
+        let bundle =
+            base64::Engine::encode(&base64::prelude::BASE64_STANDARD, self.authority.cert_pem());
+        json!({"url": format!("{}{path}", self.url), "caBundle": bundle})
     }
 
     /// Writes a kubeconfig for the server.

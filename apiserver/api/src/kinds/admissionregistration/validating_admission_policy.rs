@@ -20,6 +20,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults: admission_policies::set_defaults,
     validate_create,
     validate_update,
+    validate_status,
     cells,
     ..KindDef::DEFAULT
 };
@@ -45,11 +46,18 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     }
     let name = text(get(object, "metadata"), "name");
     let under = path.child("auditAnnotations");
+    if audits.len() > 20 {
+        let shown = crate::go_text::shown_list(
+            "io.k8s.api.admissionregistration.v1.AuditAnnotation",
+            audits,
+        );
+        errors.invalid_raw(&under, shown, "must not have more than 20 auditAnnotations");
+    }
     let mut keys = BTreeSet::new();
     for (at, one) in audits.iter().enumerate() {
         audit(one, name, &environment, &under.index(at), errors);
         let key = text(one, "key");
-        if !keys.insert(key) && !key.is_empty() {
+        if !keys.insert(key) {
             let path = under.index(at);
             errors.duplicate(&path.child("key"), key);
         }
@@ -106,4 +114,18 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
 
 fn cells(row: &Row<'_>) -> Vec<Value> {
     admission_policies::cells(row, "/spec/validations")
+}
+
+fn validate_status(new: &Value, _: &Value, errors: &mut Errors) {
+    let path = Path::new("status.typeChecking.expressionWarnings");
+    for (at, warning) in list(new, "/status/typeChecking/expressionWarnings").iter().enumerate() {
+        for key in ["warning", "fieldRef"].into_iter().filter(|key| text(warning, key).is_empty()) {
+            errors.required(&path.index(at).child(key), "");
+        }
+    }
+    crate::shared::conditions::validate(
+        list(new, "/status/conditions"),
+        &Path::new("status.conditions"),
+        errors,
+    );
 }

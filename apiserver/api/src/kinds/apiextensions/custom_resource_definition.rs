@@ -20,6 +20,12 @@ pub(crate) const DEFINITION: KindDef = KindDef {
 
 /// A CustomResourceDefinition: names follow from the kind.
 fn defaults(object: &mut Value) {
+    let storage = list(object, "/spec/versions").iter().find(|version| version["storage"] == true);
+    if let Some(name) = storage.map(|version| version["name"].clone())
+        && list(object, "/status/storedVersions").is_empty()
+    {
+        crate::fields::set(object, "/status/storedVersions", vec![name]);
+    }
     let Some(spec) = object_mut(object, "spec") else { return };
     if let Some(names) = object_mut(spec, "names") {
         let kind = text(names, "kind").to_owned();
@@ -28,8 +34,8 @@ fn defaults(object: &mut Value) {
             set_if_zero(names, "listKind", format!("{kind}List"));
         }
     }
+    set_if_null(spec, "conversion", serde_json::json!({"strategy": "None"}));
     let Some(conversion) = ensure_object(spec, "conversion") else { return };
-    set_if_zero(conversion, "strategy", "None");
     let hook = object_mut(conversion, "webhook").and_then(|hook| object_mut(hook, "clientConfig"));
     if let Some(service) = hook.and_then(|config| object_mut(config, "service")) {
         set_if_null(service, "port", 443);
@@ -42,7 +48,12 @@ fn cells(row: &Row<'_>) -> Vec<Value> {
         let stored = version.get("storage") == Some(&Value::Bool(true));
         format!("{}{}", text(version, "name"), if stored { "(storage)" } else { "" })
     };
-    let versions: Vec<String> = list(row.object, "/spec/versions").iter().map(version).collect();
+    let mut versions: Vec<String> = list(row.object, "/spec/versions")
+        .iter()
+        .filter(|one| one["served"] == true)
+        .map(version)
+        .collect();
+    versions.sort();
     let short = row.list("/spec/names/shortNames").iter().filter_map(Value::as_str);
     let short: Vec<&str> = short.collect();
     vec![

@@ -17,7 +17,7 @@ use crate::{
 pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed("apiregistration.k8s.io"),
     kind: Cow::Borrowed("APIService"),
-    name_rule: metadata::path_segment,
+    name_rule: metadata::whole_segment,
     defaults,
     validate_create,
     validate_update,

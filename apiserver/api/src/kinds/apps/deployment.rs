@@ -98,6 +98,7 @@ fn rolling_update(rolling: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     if get(new, "spec") != get(old, "spec") {
         validate_create(new, errors);
+        workload::validate_selector_unchanged(new, old, errors);
     }
     status(new, old, errors);
 }

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use crate::{
     fields::{
-        ensure_object, get, integer, list, list_mut, object_mut, set_if_null, set_if_zero, text,
+        self, ensure_object, get, integer, list, list_mut, object_mut, set_if_null, set_if_zero,
+        text,
     },
     go_text,
     kinds::definition::KindDef,
@@ -27,7 +28,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create,
     validate_update,
-    warnings: workload::warnings,
+    warnings,
     cells,
     ..KindDef::DEFAULT
 };
@@ -35,6 +36,14 @@ pub(crate) const DEFINITION: KindDef = KindDef {
 fn validate_create(object: &Value, errors: &mut Errors) {
     let spec = get(object, "spec");
     claim_templates(spec, &Path::new("spec"), errors);
+    let service = text(spec, "serviceName");
+    if !service.is_empty() {
+        errors.invalid_each(
+            &Path::new("spec").child("serviceName"),
+            service,
+            dns1123_label(service),
+        );
+    }
     validate_spec(spec, errors);
 }
 
@@ -56,31 +65,26 @@ fn validate_spec(spec: &Value, errors: &mut Errors) {
     errors.not_negative(&path.child("minReadySeconds"), integer(spec, "minReadySeconds"));
     let ordinals = path.child("ordinals");
     errors.not_negative(&ordinals.child("start"), integer(get(spec, "ordinals"), "start"));
-    let service = text(spec, "serviceName");
-    if !service.is_empty() {
-        errors.invalid_each(&path.child("serviceName"), service, dns1123_label(service));
-    }
+
     workload::validate_selector(spec, &path, "statefulset", errors);
     workload::validate_template(&with_claims(spec), &path, "StatefulSet", errors);
 }
 
-/// Adds a volume to the template for each claim, as its Pods will have them.
+/// The spec as the controller completes it: claims replace volumes of their names, and it sets the Pods' host names.
 fn with_claims(spec: &Value) -> Value {
     let mut out = spec.clone();
-    let names = list(spec, "volumeClaimTemplates").iter().map(|c| text(get(c, "metadata"), "name"));
-    let volumes = list(spec, "/template/spec/volumes");
-    let is_overridden = |name: &str| volumes.iter().any(|volume| text(volume, "name") == name);
-    let extra: Vec<Value> = names
-        .filter(|name| !name.is_empty() && !is_overridden(name))
-        .map(|name| serde_json::json!({"name": name, "persistentVolumeClaim": {"claimName": name}}))
+    let mut names = std::collections::HashSet::new();
+    let claims =
+        list(spec, "volumeClaimTemplates").iter().map(|claim| text(claim, "/metadata/name"));
+    let mut volumes: Vec<Value> = claims
+        .filter(|name| names.insert(*name))
+        .map(|name| json!({"name": name, "persistentVolumeClaim": {"claimName": name}}))
         .collect();
-    let pod = out.pointer_mut("/template/spec").and_then(Value::as_object_mut);
-    if let Some(pod) = pod.filter(|_| !extra.is_empty()) {
-        let volumes = pod.entry("volumes").or_insert_with(|| Value::Array(Vec::new()));
-        if let Some(volumes) = volumes.as_array_mut() {
-            volumes.extend(extra);
-        }
-    }
+    let own = list(spec, "/template/spec/volumes").iter();
+    volumes.extend(own.filter(|volume| !names.contains(text(volume, "name"))).cloned());
+    fields::set(&mut out, "/template/spec/volumes", volumes);
+    fields::remove(&mut out, "/template/spec/hostname");
+    fields::remove(&mut out, "/template/spec/subdomain");
     out
 }
 
@@ -157,12 +161,7 @@ fn immutable(now: &Value, before: &Value, errors: &mut Errors) {
     let templates = list(now, "volumeClaimTemplates");
     if templates != list(before, "volumeClaimTemplates") {
         let kind = "io.k8s.api.core.v1.PersistentVolumeClaim";
-        let shown: Vec<String> =
-            templates.iter().map(|claim| go_text::shown(kind, claim)).collect();
-        let shown = match shown.as_slice() {
-            [] => "null".to_owned(),
-            shown => format!("[{}]", shown.join(",")),
-        };
+        let shown = go_text::shown_list(kind, templates);
         errors.invalid_raw(&path.child("volumeClaimTemplates"), shown, IMMUTABLE);
     }
     for key in ["serviceName", "podManagementPolicy"] {
@@ -209,9 +208,12 @@ fn defaults(object: &mut Value) {
     let Some(spec) = object_mut(object, "spec") else { return };
     set_if_zero(spec, "podManagementPolicy", "OrderedReady");
     if let Some(strategy) = ensure_object(spec, "updateStrategy") {
-        set_if_zero(strategy, "type", "RollingUpdate");
+        if text(strategy, "type").is_empty() {
+            set_if_zero(strategy, "type", "RollingUpdate");
+            ensure_object(strategy, "rollingUpdate");
+        }
         if text(strategy, "type") == "RollingUpdate"
-            && let Some(rolling) = ensure_object(strategy, "rollingUpdate")
+            && let Some(rolling) = object_mut(strategy, "rollingUpdate")
         {
             set_if_null(rolling, "partition", 0);
             set_if_null(rolling, "maxUnavailable", 1);
@@ -225,8 +227,8 @@ fn defaults(object: &mut Value) {
     set_if_null(spec, "replicas", 1);
     set_if_null(spec, "revisionHistoryLimit", REVISION_HISTORY_LIMIT);
     for claim in list_mut(spec, "volumeClaimTemplates") {
-        set_if_zero(claim, "apiVersion", "v1");
-        set_if_zero(claim, "kind", "PersistentVolumeClaim");
+        fields::set(claim, "apiVersion", "v1");
+        fields::set(claim, "kind", "PersistentVolumeClaim");
         volume_claim::set_defaults(claim);
     }
     pod_template::set_defaults(spec, "template");
@@ -235,4 +237,22 @@ fn defaults(object: &mut Value) {
 fn cells(row: &Row<'_>) -> Vec<Value> {
     let [names, images] = row.containers("/spec/template/spec");
     vec![row.name(), workload::ready_cell(row).into(), row.age(), names, images]
+}
+
+fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut out = workload::warnings(new, old);
+    let spec = if old.is_some() { ".Spec" } else { "" };
+    for (at, claim) in list(new, "/spec/volumeClaimTemplates").iter().enumerate() {
+        volume_claim::spec_warnings(
+            &claim["spec"],
+            &format!("spec.volumeClaimTemplates[{at}]{spec}"),
+            &mut out,
+        );
+    }
+    if integer(new, "/spec/revisionHistoryLimit").is_some_and(|limit| limit < 0) {
+        let text = "spec.revisionHistoryLimit: a negative value retains all historical revisions; a \
+                    value >= 0 is recommended";
+        out.push(text.to_owned());
+    }
+    out
 }

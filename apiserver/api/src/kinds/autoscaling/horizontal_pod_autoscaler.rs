@@ -8,10 +8,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 
 use crate::{
-    fields::{
-        ensure_object, get, has, integer, is_empty, list, object_mut, set_if_null, set_if_zero,
-        text,
-    },
+    fields::{ensure_object, get, has, integer, is_empty, list, object_mut, set_if_null, text},
     kinds::definition::KindDef,
     quantity::Quantity,
     status::{Errors, Path},
@@ -43,7 +40,11 @@ fn validate_create(object: &Value, errors: &mut Errors) {
         errors.declarative(|errors| errors.not_negative(&path.child("minReplicas"), Some(min)));
     }
     let max = integer(spec, "maxReplicas").unwrap_or(0);
-    if max < 1 {
+    if max < 0 {
+        errors.declarative(|errors| {
+            errors.invalid(&path.child("maxReplicas"), max, "must be greater than or equal to 1")
+        });
+    } else if max == 0 {
         errors.declarative(|errors| errors.required(&path.child("maxReplicas"), ""));
     }
     if min.is_some_and(|min| max < min) {
@@ -60,7 +61,13 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 fn scaled(target: &Value, path: &Path<'_>, errors: &mut Errors) {
     let version = text(target, "apiVersion");
     let group = version.split_once('/').map_or("", |(group, _)| group);
-    if group.is_empty() && text(target, "kind") != "ReplicationController" {
+    if version.matches('/').count() > 1 {
+        errors.invalid(
+            &path.child("apiVersion"),
+            version,
+            &format!("unexpected GroupVersion string: {version}"),
+        );
+    } else if group.is_empty() && text(target, "kind") != "ReplicationController" {
         let why = "apiVersion must specify API group";
         errors.invalid(&path.child("apiVersion"), version, why);
     }
@@ -163,7 +170,7 @@ fn has_other_metrics(object: &Value) -> bool {
 }
 
 fn set_scaling_rules(rules: &mut Value, policies: Value) {
-    set_if_zero(rules, "selectPolicy", "Max");
+    set_if_null(rules, "selectPolicy", "Max");
     if is_empty(rules, "policies") {
         rules["policies"] = policies;
     }

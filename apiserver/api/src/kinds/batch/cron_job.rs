@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::{
     cron::Schedule,
     fields::{get, has, integer, object_mut, set_if_null, set_if_zero, text},
-    kinds::definition::KindDef,
+    kinds::definition::{KindDef, StatusMetadata},
     shared::{job_policies, job_spec, label_selector, pod_template},
     status::{Errors, Path},
     table::row::{NONE, Row, UNSET},
@@ -22,6 +22,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_update,
     warnings,
     cells,
+    status_metadata: StatusMetadata::None,
     ..KindDef::DEFAULT
 };
 

@@ -8,8 +8,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
-    fields::{entry, get, integer, is_empty, object_mut, set_if_null, text},
-    go_text,
+    fields::{self, entry, get, integer, is_empty, object_mut, set_if_null, text},
     kinds::definition::KindDef,
     meta,
     shared::{job_policies, job_spec, label_selector, pod_template, workload},
@@ -81,8 +80,10 @@ fn generated_selector(object: &Value, errors: &mut Errors) {
             errors.invalid(&under.key(key), labels.clone(), &format!("must be '{expected}'"));
         }
     }
-    let is_generated = entry(get(selector, "matchLabels"), UID_LABEL).as_str() == Some(uid);
-    if !is_generated || get(selector, "matchLabels").as_object().is_some_and(|map| map.len() != 1) {
+    let generated = serde_json::json!({"controller-uid": uid, "job-name": name, UID_LABEL: uid, NAME_LABEL: name});
+    if crate::selector::Labels::from_selector(selector)
+        .is_ok_and(|one| !one.matches_value(Some(&generated)))
+    {
         let shown = label_selector::shown(selector);
         errors.invalid_raw(&path.child("selector"), shown, "`selector` not auto-generated");
     }
@@ -110,6 +111,7 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         job_spec::validate(now, &path, errors);
         selector(new, &path, errors);
         immutable_fields(now, before, &path, errors);
+        last_host_name(new, errors);
     }
     status::validate(new, old, errors);
 }
@@ -120,10 +122,9 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
         errors.invalid_raw(&path.child("selector"), shown, "field is immutable");
     }
     let (completions, old) = (integer(now, "completions"), integer(before, "completions"));
-    if completions != old && completions.is_some() {
-        let is_elastic = text(now, "completionMode") == "Indexed"
-            && completions == integer(now, "parallelism")
-            && old == integer(before, "parallelism");
+    if completions != old && (completions.is_some() || now["completionMode"] != "Indexed") {
+        let is_elastic =
+            text(now, "completionMode") == "Indexed" && completions == integer(now, "parallelism");
         if !is_elastic {
             let value = get(now, "completions").clone();
             let why = if text(now, "completionMode") == "Indexed" {
@@ -146,48 +147,30 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
     template_unchanged(now, before, path, errors);
 }
 
-/// The template is immutable, except for scheduling fields while the Job is suspended.
+/// Checks the template: only scheduling and resources of a suspended Job can change.
 fn template_unchanged(now: &Value, before: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let suspended = get(before, "suspend") == &Value::Bool(true);
-    let bare = |spec: &Value| {
-        let mut copy = get(spec, "template").clone();
-        if !suspended {
-            return copy;
-        }
-        for pointer in [
-            "/metadata/labels",
-            "/metadata/annotations",
-            "/spec/nodeSelector",
-            "/spec/affinity",
-            "/spec/tolerations",
-            "/spec/schedulingGates",
-        ] {
-            let (parent, key) = pointer.rsplit_once('/').expect("a pointer has a slash");
-            if let Some(map) = copy.pointer_mut(parent).and_then(Value::as_object_mut) {
-                map.remove(key);
-            }
-        }
-        for key in ["containers", "initContainers"] {
-            let containers =
-                copy.pointer_mut(&format!("/spec/{key}")).and_then(Value::as_array_mut);
-            for container in containers.into_iter().flatten() {
-                if let Some(map) = container.as_object_mut() {
-                    map.remove("resources");
-                }
-            }
-        }
-        copy
-    };
-    let (bare, old) = (bare(now), bare(before));
-    let (template, path) = (get(now, "template"), path.child("template"));
-    if suspended && get(&bare, "metadata") == get(&old, "metadata") {
-        let kind = "io.k8s.api.core.v1.PodSpec";
-        let path = path.child("spec");
-        errors.immutable_struct(&path, kind, get(&bare, "spec"), get(&old, "spec"));
-    } else if bare != old {
-        let shown = go_text::shown("io.k8s.api.core.v1.PodTemplateSpec", template);
-        errors.invalid_raw(&path, shown, "field is immutable");
+    let path = path.child("template");
+    if before["suspend"] != true {
+        return errors.immutable_struct(
+            &path,
+            "io.k8s.api.core.v1.PodTemplateSpec",
+            &now["template"],
+            &before["template"],
+        );
     }
+    let (spec, mut old) = (get(now, "/template/spec"), get(before, "/template/spec").clone());
+    for pointer in ["/nodeSelector", "/affinity/nodeAffinity", "/tolerations", "/schedulingGates"] {
+        fields::copy(&mut old, spec, pointer);
+    }
+    if is_empty(&old, "affinity") && is_empty(spec, "affinity") {
+        fields::copy(&mut old, spec, "affinity");
+    }
+    for key in ["containers", "initContainers"] {
+        for (old, new) in fields::list_mut(&mut old, key).iter_mut().zip(fields::list(spec, key)) {
+            fields::copy(old, new, "resources");
+        }
+    }
+    errors.immutable_struct(&path.child("spec"), "io.k8s.api.core.v1.PodSpec", spec, &old);
 }
 
 fn defaults(object: &mut Value) {

@@ -97,6 +97,7 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         return;
     }
     let under = path.child("conditions.");
+    let count = errors.len();
     for (at, one) in list(now, "conditions").iter().enumerate() {
         let path = under.index(at);
         let kind = text(one, "type");
@@ -105,6 +106,13 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         } else {
             errors.not_supported(&path.child("type"), kind, &results);
         }
+    }
+    crate::shared::conditions::validate(list(now, "conditions"), &path.child("conditions"), errors);
+    if errors.len() == count && !is_final(now) {
+        errors.invalid_omitted(
+            &path,
+            r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#,
+        );
     }
 }
 

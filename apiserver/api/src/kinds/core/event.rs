@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::{fields::has, kinds::definition::KindDef, shared::events};
+use crate::{kinds::definition::KindDef, shared::events};
 
 pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed(""),
@@ -11,6 +11,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create: events::validate_create,
     validate_update: events::validate_update,
     cells: events::cells,
-    validates_metadata: |event| has(event, "eventTime"),
+    validates_metadata: |_| false,
     ..KindDef::DEFAULT
 };

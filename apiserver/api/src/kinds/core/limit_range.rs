@@ -123,7 +123,7 @@ fn validate_order(item: &Value, kind: &str, name: &str, path: &Path<'_>, errors:
         }
     }
     ratio(amount("maxLimitRequestRatio"), min, max, name, path, errors);
-    let is_extended = name.contains('/') && !name.contains("kubernetes.io/");
+    let is_extended = !resource_list::is_native(name) || name.starts_with("hugepages-");
     if let (Some(request), Some(limit)) = (request, limit)
         && is_extended
         && request != limit
@@ -150,10 +150,11 @@ fn ratio(
         errors.invalid(&at, ratio.to_string(), &format!("ratio {ratio} is less than 1"));
     }
     let (Some(min), Some(max)) = (min, max) else { return };
+    let scale = if ratio.max(min).max(max).value() < i64::MAX / 1000 { -3 } else { 0 };
     #[expect(clippy::cast_precision_loss, reason = "upstream compares floats too")]
-    let quotient = max.milli_value() as f64 / min.milli_value().max(1) as f64;
+    let quotient = max.scaled_value(scale) as f64 / min.scaled_value(scale) as f64;
     #[expect(clippy::cast_precision_loss, reason = "upstream compares floats too")]
-    let limit_ratio = ratio.milli_value() as f64 / 1000.0;
+    let limit_ratio = ratio.scaled_value(scale) as f64 / 10f64.powi(-scale);
     if limit_ratio > quotient {
         let why = format!("ratio {ratio} is greater than max/min = {quotient:.6}");
         errors.invalid(&at, ratio.to_string(), &why);

@@ -19,7 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     name_rule: metadata::label,
     defaults,
     validate_create,
-    validate_update,
+    validate_status,
     cells,
     ..KindDef::DEFAULT
 };
@@ -34,19 +34,18 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 }
 
 /// The phase must correspond to the deletion timestamp. The server's strategy sets the finalizers.
-fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
+fn validate_status(new: &Value, _: &Value, errors: &mut Errors) {
     let path = Path::new("status");
     let phase = text(get(new, "status"), "phase");
     let leaving = has(get(new, "metadata"), "deletionTimestamp");
-    if get(new, "/status/phase") != get(old, "/status/phase") {
-        let at = path.child("Phase");
-        if leaving && phase != "Terminating" {
-            let why = "may only be 'Terminating' if `deletionTimestamp` is not empty";
-            errors.invalid(&at, phase, why);
-        } else if !leaving && phase != "Active" {
-            let why = "may only be 'Active' if `deletionTimestamp` is empty";
-            errors.invalid(&at, phase, why);
-        }
+
+    let at = path.child("Phase");
+    if leaving && phase != "Terminating" {
+        let why = "may only be 'Terminating' if `deletionTimestamp` is not empty";
+        errors.invalid(&at, phase, why);
+    } else if !leaving && phase != "Active" {
+        let why = "may only be 'Active' if `deletionTimestamp` is empty";
+        errors.invalid(&at, phase, why);
     }
 }
 

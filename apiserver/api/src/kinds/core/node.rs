@@ -18,7 +18,18 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed(""),
     kind: Cow::Borrowed("Node"),
     defaults,
-    validate_create,
+    validate_create: |node, errors| {
+        validate(node, errors);
+        if let Some(bytes) =
+            get(node, "/status/nodeInfo/swap/capacity").as_i64().filter(|bytes| *bytes <= 0)
+        {
+            errors.invalid(
+                &Path::new("metadata.nodeSwapStatus.capacity"),
+                bytes,
+                "must be greater than zero",
+            );
+        }
+    },
     validate_update,
     warnings,
     cells,
@@ -28,10 +39,11 @@ pub(crate) const DEFINITION: KindDef = KindDef {
 /// Prefix of labels with the roles of a Node.
 const ROLE_LABEL_PREFIX: &str = "node-role.kubernetes.io/";
 
-fn validate_create(object: &Value, errors: &mut Errors) {
+fn validate(object: &Value, errors: &mut Errors) {
     avoided(object, errors);
     taints(object, errors);
     ranges(object, errors);
+    declared_features(object, errors);
     let path = Path::new("status");
     for key in ["capacity", "allocatable"] {
         let under = path.child(key);
@@ -63,7 +75,7 @@ fn taints(object: &Value, errors: &mut Errors) {
         let (key, value, effect) =
             (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
         errors.invalid_each(&path.child("key"), key, meta::qualified_name(key));
-        errors.invalid_each(&path.child("value"), value, meta::label_value(value));
+        errors.invalid_joined(&path.child("value"), value, &meta::label_value(value), ";");
         match effect {
             "" => errors.required(&path.child("effect"), ""),
             effect => errors.one_of(&path.child("effect"), effect, &EFFECTS),
@@ -91,7 +103,18 @@ fn ranges(object: &Value, errors: &mut Errors) {
         addresses::validate_cidr(range, &path.index(at), errors);
         families.push(range.contains(':'));
     }
-    let two = families.len() == 2 && families[0] != families[1];
+    let invalid = texts(spec, "podCIDRs")
+        .into_iter()
+        .enumerate()
+        .find(|(_, range)| !addresses::is_cidr(range));
+    if let Some((at, range)) = invalid.filter(|_| families.len() > 1) {
+        let why = format!(
+            "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR[{at}]: \
+             <nil> (invalid CIDR address: {range})"
+        );
+        errors.push(FieldError::internal(&path.to_string(), &why));
+    }
+    let two = families.len() == 2 && invalid.is_none() && families[0] != families[1];
     if families.len() > 1 && !two {
         let why = "may specify no more than one CIDR for each IP family";
         errors.invalid(&path, get(spec, "podCIDRs").clone(), why);
@@ -100,7 +123,17 @@ fn ranges(object: &Value, errors: &mut Errors) {
 
 /// The ranges of Pod addresses are immutable once they are set.
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    validate_create(new, errors);
+    validate(new, errors);
+    let mut seen = HashSet::new();
+    // Nodes can be created with duplicates.
+    for (at, address) in list(new, "/status/addresses").iter().enumerate() {
+        if !seen.insert(address) {
+            errors.duplicate_raw(
+                &Path::new("status.addresses").index(at),
+                crate::go_text::shown("io.k8s.api.core.v1.NodeAddress", address),
+            );
+        }
+    }
     let (now, before) = (get(new, "spec"), get(old, "spec"));
     let path = Path::new("spec");
     if !list(before, "podCIDRs").is_empty() && get(now, "podCIDRs") != get(before, "podCIDRs") {
@@ -110,8 +143,12 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     if !text(before, "providerID").is_empty()
         && text(now, "providerID") != text(before, "providerID")
     {
-        let why = "node updates may not change providerID except from \"\" to valid";
-        errors.forbidden(&path.child("providerID"), why);
+        let verb = if text(now, "providerID").is_empty() { "cleared" } else { "modified" };
+        errors.invalid(
+            &path.child("providerID"),
+            Value::Null,
+            &format!("field cannot be {verb} once set"),
+        );
     }
     if text(now, "externalID") != text(before, "externalID") {
         errors.forbidden(&path.child("externalID"), "may not be updated");
@@ -196,4 +233,36 @@ fn address<'a>(row: &Row<'a>, kind: &str) -> &'a str {
     let mut addresses = row.list("/status/addresses").iter();
     let address = addresses.find(|address| text(address, "type") == kind);
     address.map_or(NONE, |address| text(address, "address"))
+}
+
+fn declared_features(object: &Value, errors: &mut Errors) {
+    let (all, path) =
+        (texts(object, "/status/declaredFeatures"), Path::new("status.declaredFeatures"));
+    let is_word = |part: &str| {
+        part.starts_with(|c: char| c.is_ascii_alphabetic())
+            && part.chars().all(|c| c.is_ascii_alphanumeric())
+    };
+    for (at, name) in all.iter().copied().enumerate() {
+        let path = path.index(at);
+        let mut invalid =
+            |why| errors.invalid(&path, name, &format!("invalid feature name {name:?}: {why}"));
+        if name.len() > 253 {
+            invalid("must be no more than 253 characters");
+        } else if !name.starts_with(|c: char| c.is_ascii_uppercase())
+            || !name.split('/').all(is_word)
+        {
+            invalid(
+                "must start with an UpperCamelCase segment, with subsequent segments separated by \
+                 '/' (e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric \
+                 characters and slashes",
+            );
+        }
+        match all[..at].last() {
+            Some(before) if *before == name => errors.duplicate(&path, name),
+            Some(before) if *before > name => {
+                errors.invalid(&path, name, "list must be sorted alphabetically")
+            }
+            _ => {}
+        }
+    }
 }

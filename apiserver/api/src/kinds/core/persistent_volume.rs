@@ -5,13 +5,10 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::{
-    fields::{get, has, object_mut, set_if_null, set_if_zero, text},
+    fields::{get, has, list, list_mut, object_mut, set_if_null, set_if_zero, text},
     go_text,
     kinds::definition::KindDef,
-    shared::{
-        node_selector, persistent_volume_spec, resource_list, volume_cells, volume_claim,
-        volume_source,
-    },
+    shared::{node_selector, persistent_volume_spec, volume_cells, volume_claim, volume_source},
     status::{Errors, Path},
     table::row::{Row, UNSET},
 };
@@ -72,7 +69,9 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     }
     let mode = Path::new("volumeMode");
     errors.immutable(&mode, get(now, "volumeMode"), get(before, "volumeMode"));
-    if has(before, "nodeAffinity") && get(now, "nodeAffinity") != get(before, "nodeAffinity") {
+    if has(before, "nodeAffinity")
+        && !is_same_affinity(get(now, "nodeAffinity"), get(before, "nodeAffinity"))
+    {
         let why = "field is immutable, except for updating from beta label to GA";
         let kind = "io.k8s.api.core.v1.VolumeNodeAffinity";
         let shown = match get(now, "nodeAffinity") {
@@ -106,10 +105,7 @@ fn warnings(new: &Value, _old: Option<&Value>) -> Vec<String> {
                     to use dynamic provisioning.";
         out.push(format!("spec.persistentVolumeReclaimPolicy: {what}"));
     }
-    out.extend(resource_list::fractional_bytes_warning(
-        "spec.capacity[storage]",
-        get(spec, "/capacity/storage"),
-    ));
+
     node_selector::warnings(
         get(spec, "/nodeAffinity/required"),
         "spec.nodeAffinity.required",
@@ -136,4 +132,31 @@ fn cells(row: &Row<'_>) -> Vec<Value> {
         row.age(),
         row.text_or("/spec/volumeMode", UNSET).into(),
     ]
+}
+
+/// Labels of nodes that a node affinity may replace by their successors.
+const SUCCESSORS: [(&str, &str); 5] = [
+    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    ("beta.kubernetes.io/os", "kubernetes.io/os"),
+    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
+    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+];
+
+fn is_same_affinity(new: &Value, old: &Value) -> bool {
+    let (mut old, terms) = (old.clone(), "/required/nodeSelectorTerms");
+    for (old, new) in list_mut(&mut old, terms).iter_mut().zip(list(new, terms)) {
+        for rules in ["matchExpressions", "matchFields"] {
+            for (old, new) in list_mut(old, rules).iter_mut().zip(list(new, rules)) {
+                let successor = SUCCESSORS
+                    .iter()
+                    .find(|(beta, _)| old["key"] == *beta)
+                    .map_or("", |pair| pair.1);
+                if new["key"] == successor {
+                    old["key"] = successor.into();
+                }
+            }
+        }
+    }
+    old == *new
 }

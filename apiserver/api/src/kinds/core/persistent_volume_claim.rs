@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::{
-    fields::{get, has, text},
+    fields::{entries, get, has, text},
     go_text,
     kinds::definition::KindDef,
     quantity::{Format, Quantity},
-    shared::{volume_cells, volume_claim},
+    shared::{resource_list, volume_cells, volume_claim},
     status::{Errors, Path},
     table::row::{Row, UNSET},
 };
@@ -20,6 +20,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults: volume_claim::set_defaults,
     validate_create,
     validate_update,
+    validate_status,
     warnings,
     cells,
     ..KindDef::DEFAULT
@@ -44,13 +45,21 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         return;
     }
     validate_create(new, errors);
+    if has(before, "/dataSource/apiGroup") || has(before, "/dataSourceRef/apiGroup") {
+        errors.tolerate("spec.dataSource.apiGroup");
+        errors.tolerate("spec.dataSourceRef.apiGroup");
+    }
     let bound = text(get(old, "status"), "phase") == "Bound";
     let mut bare = now.clone();
+    let mut named = before.clone();
     if text(before, "volumeName").is_empty() {
-        put(&mut bare, "volumeName", get(before, "volumeName"));
+        put(&mut named, "volumeName", get(now, "volumeName"));
     }
+    let before = &named;
     // A claim without class gets the default class as soon as there is one.
-    if !has(before, "storageClassName") && annotation(old).is_none() {
+    if !has(before, "storageClassName")
+        && annotation(old).is_none_or(|class| class == now["storageClassName"])
+    {
         put(&mut bare, "storageClassName", get(before, "storageClassName"));
     }
     if bound {
@@ -69,6 +78,14 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         errors.forbidden(&path, &format!("{why}{change}"));
     }
     shrunk(new, old, errors);
+    let key = "volumeAttributesClassName";
+    if now[key] != before[key]
+        && text(now, key).is_empty()
+        && has(old, "/status/currentVolumeAttributesClassName")
+    {
+        let value = if has(now, key) { "empty string" } else { "nil" };
+        errors.forbidden(&path.child(key), &format!("update to {value} is forbidden when status.currentVolumeAttributesClassName is not nil"));
+    }
     if has(before, "volumeMode") {
         let mode = Path::new("volumeMode");
         errors.immutable(&mode, get(now, "volumeMode"), get(before, "volumeMode"));
@@ -128,4 +145,44 @@ fn cells(row: &Row<'_>) -> Vec<Value> {
         row.age(),
         row.text_or("/spec/volumeMode", UNSET).into(),
     ]
+}
+
+fn validate_status(new: &Value, _: &Value, errors: &mut Errors) {
+    let (status, path) = (get(new, "status"), Path::new("status"));
+    for key in ["capacity", "allocatedResources"] {
+        for (name, value) in entries(status, key) {
+            let amount = resource_list::quantity(value).unwrap_or_default().value();
+            if (key == "capacity" || check_resource(name, &path.child(key), errors)) && amount < 0 {
+                errors.invalid(
+                    &path.child(key).key(name),
+                    amount,
+                    "must be a valid resource quantity",
+                );
+            }
+        }
+    }
+    let known = [
+        "ControllerResizeInProgress",
+        "ControllerResizeInfeasible",
+        "NodeResizeInProgress",
+        "NodeResizeInfeasible",
+        "NodeResizePending",
+    ];
+    let path = path.child("allocatedResourceStatuses");
+    for (name, state) in entries(status, "allocatedResourceStatuses") {
+        check_resource(name, &path, errors);
+        if !known.iter().any(|one| state == one) {
+            errors.not_supported(&path, name.as_str(), &known);
+        }
+    }
+}
+
+/// Validates the name of an allocated resource, and returns whether it is valid.
+fn check_resource(name: &str, path: &Path<'_>, errors: &mut Errors) -> bool {
+    let before = errors.len();
+    errors.invalid_each(path, name, crate::meta::qualified_name(name));
+    if errors.len() == before && resource_list::is_native(name) {
+        errors.one_of(path, name, &["storage"]);
+    }
+    errors.len() == before
 }

@@ -5,6 +5,7 @@ mod cells;
 mod label_keys;
 mod mirror;
 mod resources;
+mod status;
 mod update;
 
 pub use self::{
@@ -35,6 +36,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create,
     validate_update,
+    validate_status: status::validate,
     warnings,
     cells: cells::cells,
     row_conditions: cells::row_conditions,
@@ -50,11 +52,15 @@ fn validate_create(pod: &Value, errors: &mut Errors) {
         &Path::new("metadata"),
         errors,
     );
-    pod_spec::validate(spec, 1, &path, errors);
+    pod_spec::validate(spec, &path, errors);
     mirror::validate(pod, errors);
     app_armor::validate(pod, &path, errors);
     image_blanks(spec, &path, errors);
     claim_names(pod, &path, errors);
+    service_account_tokens(spec, &path, errors);
+    if !list(spec, "ephemeralContainers").is_empty() {
+        errors.forbidden(&path.child("ephemeralContainers"), "cannot be set on create");
+    }
     if !text(spec, "nodeName").is_empty() && !list(spec, "schedulingGates").is_empty() {
         let why = "cannot be set until all schedulingGates have been cleared";
         errors.forbidden(&path.child("nodeName"), why);
@@ -65,13 +71,14 @@ fn validate_create(pod: &Value, errors: &mut Errors) {
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     if get(new, "spec") != get(old, "spec") {
         let path = Path::new("spec");
-        pod_spec::validate(get(new, "spec"), 1, &path, errors);
+        pod_spec::validate(get(new, "spec"), &path, errors);
         service_account_tokens(get(new, "spec"), &path, errors);
+        image_blanks(get(new, "spec"), &path, errors);
+        claim_names(new, &path, errors);
         update::validate_spec(get(new, "spec"), get(old, "spec"), errors);
     }
     mirror::validate(new, errors);
     mirror::validate_update(new, old, errors);
-    update::validate_status(new, old, errors);
 }
 
 /// Volumes can have tokens only of the Pod's service account.
@@ -111,8 +118,20 @@ fn image_blanks(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn claim_names(pod: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.child("volumes");
     let name = text(get(pod, "metadata"), "name");
-    for (index, volume) in list(get(pod, "spec"), "volumes").iter().enumerate() {
-        if get(volume, "ephemeral").is_null() || name.is_empty() {
+    let volumes = list(pod, "/spec/volumes");
+    let created: std::collections::HashSet<String> = volumes
+        .iter()
+        .filter(|volume| has(volume, "ephemeral"))
+        .map(|volume| format!("{name}-{}", text(volume, "name")))
+        .collect();
+    for (index, volume) in volumes.iter().enumerate() {
+        let claim = text(volume, "/persistentVolumeClaim/claimName");
+        if created.contains(claim) {
+            let why = "must not reference a PVC that gets created for an ephemeral volume";
+            errors.invalid(&path.index(index).child("persistentVolumeClaim.claimName"), claim, why);
+        }
+        if get(volume, "ephemeral").is_null() || name.is_empty() || text(volume, "name").is_empty()
+        {
             continue;
         }
         let claim = format!("{name}-{}", text(volume, "name"));

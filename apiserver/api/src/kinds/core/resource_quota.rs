@@ -63,7 +63,7 @@ const RESOURCES: [&str; 18] = [
 fn resource_name_errors(name: &str) -> Vec<String> {
     let mut out = resource_list::name_errors(name);
     let known = RESOURCES.contains(&name)
-        || matches!(name, "services.loadbalancers" | "storage")
+        || name == "services.loadbalancers"
         || name.starts_with("hugepages-")
         || name.starts_with("requests.hugepages-");
     if !name.contains('/') && !known {
@@ -106,13 +106,10 @@ fn is_applicable(scope: &str, resource: &str) -> bool {
                 "pods"
                     | "cpu"
                     | "memory"
-                    | "ephemeral-storage"
                     | "requests.cpu"
                     | "requests.memory"
-                    | "requests.ephemeral-storage"
                     | "limits.cpu"
                     | "limits.memory"
-                    | "limits.ephemeral-storage"
             )
         }
         "VolumeAttributesClass" => {
@@ -164,7 +161,11 @@ fn selector(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         for (name, _) in entries(spec, "hard").filter(|(name, _)| standard(name)) {
             if !is_applicable(scope, name) {
                 let why = "unsupported scope applied to resource";
-                errors.invalid(&under, get(spec, "scopeSelector").clone(), why);
+                let shown = crate::go_text::shown(
+                    "io.k8s.api.core.v1.ScopeSelector",
+                    get(spec, "scopeSelector"),
+                );
+                errors.invalid_raw(&path, shown, why);
             }
         }
         if SCOPES_WITHOUT_VALUES.contains(&scope) && operator != "Exists" {
@@ -194,7 +195,7 @@ fn selector(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         scopes.push(scope);
     }
     if conflict(&scopes) {
-        errors.invalid(&under, get(spec, "scopeSelector").clone(), "conflicting scopes");
+        errors.invalid(&path, get(spec, "scopes").clone(), "conflicting scopes");
     }
 }
 
@@ -205,6 +206,7 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     let sorted = |spec: &Value| {
         let mut all: Vec<String> = texts(spec, "scopes").into_iter().map(str::to_owned).collect();
         all.sort();
+        all.dedup();
         all
     };
     if sorted(now) != sorted(before) {

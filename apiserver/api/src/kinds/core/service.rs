@@ -157,12 +157,18 @@ fn conflicts(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// The server's strategy checks which addresses are immutable.
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     let (now, before) = (get(new, "spec"), get(old, "spec"));
-    if now != before {
+    if now != before || get(new, "/metadata/annotations") != get(old, "/metadata/annotations") {
         health_port(now, before, errors);
         validate_create(new, errors);
     }
     if get(new, "status") != get(old, "status") {
         let path = Path::new("status");
+        if now["type"] != "LoadBalancer" && !is_empty(new, "/status/loadBalancer/ingress") {
+            return errors.forbidden(
+                &path.child("loadBalancer.ingress"),
+                "may only be used when `spec.type` is 'LoadBalancer'",
+            );
+        }
         load_balancer::validate_status(get(new, "status"), &path, errors);
     }
 }

@@ -90,11 +90,12 @@ fn address(address: &str, kind: &str, under: &Path<'_>, index: usize, errors: &m
                 addresses::validate_endpoint_ip(address, &path, errors);
             }
         }
+        "FQDN" if address.is_empty() => errors.required(&path, ""),
         "FQDN" => {
             let bare = address.strip_suffix('.').unwrap_or(address);
             let messages = meta::dns1123_subdomain(bare);
             if !messages.is_empty() {
-                errors.invalid_each(&path, address, messages);
+                errors.invalid(&path, bare, &messages.join(","));
             } else if !bare.contains('.') {
                 let why = "should be a domain with at least two segments separated by dots";
                 errors.invalid(&path, address, why);

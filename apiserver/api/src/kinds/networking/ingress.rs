@@ -115,7 +115,7 @@ fn http_path(one: &Value, path: &Path<'_>, errors: &mut Errors) {
     let value = text(one, "path");
     let under = path.child("path");
     match get(one, "pathType").as_str() {
-        None => errors.required(&at, "pathType must be specified"),
+        None => return errors.required(&at, "pathType must be specified"),
         Some("Exact" | "Prefix") => {
             if !value.starts_with('/') {
                 errors.invalid(&under, value, "must be an absolute path");
@@ -198,12 +198,7 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 fn cells(row: &Row<'_>) -> Vec<Value> {
-    let old = row.text("/metadata/annotations/kubernetes.io~1ingress.class");
-    let class = match row.text("/spec/ingressClassName") {
-        "" if old.is_empty() => NONE,
-        "" => old,
-        class => class,
-    };
+    let class = row.text_or("/spec/ingressClassName", NONE);
     let tls = !row.list("/spec/tls").is_empty();
     vec![
         row.name(),

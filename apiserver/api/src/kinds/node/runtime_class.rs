@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::{
-    fields::{entries, get, list, text},
+    fields::{get, list, text},
     kinds::definition::KindDef,
     meta,
-    shared::{metadata, resource_list, taints},
+    shared::{metadata, pod_spec, taints},
     status::{Errors, Path},
     table::row::Row,
 };
@@ -19,6 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
+    has_resource_lists: false,
     ..KindDef::DEFAULT
 };
 
@@ -27,23 +28,13 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     let path = Path::new("handler");
     errors.declarative(|errors| match handler {
         "" => errors.required(&path, ""),
-        handler => errors.invalid_each(&path, handler, meta::dns1123_label(handler)),
+        handler => errors.invalid_each(&path, handler, meta::short_name(handler)),
     });
-    let path = Path::new("overhead");
-    let path = path.child("limits");
-    let fixed = get(object, "overhead");
-    let has = |wanted: fn(&str) -> bool| entries(fixed, "podFixed").any(|(name, _)| wanted(name));
-    if has(|name| name.starts_with("hugepages-")) && !has(|name| matches!(name, "cpu" | "memory")) {
-        errors.forbidden(&Path::new("overhead"), "HugePages require cpu or memory");
-    }
-    for (name, value) in entries(fixed, "podFixed") {
-        let path = path.key(name);
-        errors.invalid_each(&path, name, resource_list::container_name_errors(name));
-        resource_list::validate_quantity(name, value, &path, errors);
-        if name.starts_with("hugepages-") {
-            resource_list::validate_huge_pages(name, value, &path, errors);
-        }
-    }
+    pod_spec::resources::overhead(
+        get(object, "/overhead/podFixed"),
+        &Path::new("overhead"),
+        errors,
+    );
     let scheduling = get(object, "scheduling");
     let path = Path::new("scheduling");
     metadata::validate_labels(scheduling, "nodeSelector", &path, errors);

@@ -19,6 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
+    validates_metadata: |_| false,
     ..KindDef::DEFAULT
 };
 

@@ -13,8 +13,8 @@ use crate::{
 pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed("rbac.authorization.k8s.io"),
     kind: Cow::Borrowed("Role"),
-    update_checks_name: false,
-    name_rule: metadata::path_segment,
+
+    name_rule: metadata::whole_segment,
     validate_create,
     validate_update: |new, _, errors| validate_create(new, errors),
     ..KindDef::DEFAULT

@@ -13,8 +13,8 @@ use crate::{
 pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed("rbac.authorization.k8s.io"),
     kind: Cow::Borrowed("RoleBinding"),
-    update_checks_name: false,
-    name_rule: metadata::path_segment,
+
+    name_rule: metadata::whole_segment,
     defaults: role_bindings::set_defaults,
     validate_create,
     validate_update,

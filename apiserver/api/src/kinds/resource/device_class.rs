@@ -19,6 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     no_effect: Some(NoEffect::object(no_effect::DEVICES)),
+    name_rule: |name, prefix| if prefix { Vec::new() } else { meta::long_name(name) },
     ..KindDef::DEFAULT
 };
 
@@ -36,7 +37,10 @@ fn validate_create(object: &Value, errors: &mut Errors) {
             let why = "a name must be a domain-prefixed path, such as 'example.com/my-prop'";
             errors.invalid(&at, name, why);
         }
-        errors.invalid_each(&at, name, meta::qualified_name(name));
+        errors.invalid_each(&at, name, meta::qualified_name(&format!("requests.{name}")));
+        if name.starts_with("requests.") {
+            errors.invalid(&at, name, "must not have \"requests.\" prefix");
+        }
         if name.contains("kubernetes.io/") {
             errors.invalid(&at, name, "must not have \"kubernetes.io/\" domain");
         }

@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::{
-    fields::{get, object_mut, set_if_null},
+    fields::{get, list, object_mut, set_if_null},
     kinds::definition::{KindDef, NoEffect},
     meta::{self, now_rfc3339},
-    shared::{devices, no_effect},
+    shared::{conditions, devices, no_effect},
     status::{Errors, Path},
     table::row::Row,
 };
@@ -19,7 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     update_checks_name: false,
     defaults,
     validate_create,
-    validate_update: |new, _, errors| validate_create(new, errors),
+    validate_update,
     cells,
     no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
@@ -59,4 +59,14 @@ fn cells(row: &Row<'_>) -> Vec<Value> {
         row.since("/spec/taint/timeAdded").into(),
         row.age(),
     ]
+}
+
+fn validate_update(new: &Value, _: &Value, errors: &mut Errors) {
+    const MAX_CONDITIONS: usize = 8;
+    validate_create(new, errors);
+    let (all, path) = (list(new, "/status/conditions"), Path::new("status.conditions"));
+    conditions::validate(all, &path, errors);
+    if all.len() > MAX_CONDITIONS {
+        errors.too_many(&path, all.len(), MAX_CONDITIONS);
+    }
 }

@@ -34,6 +34,9 @@ const MAX_CONDITIONS: usize = 8;
 /// Addresses of a network device.
 const MAX_ADDRESSES: usize = 16;
 
+/// Configurations of an allocation.
+const MAX_CONFIGS: usize = 64;
+
 fn validate_create(object: &Value, errors: &mut Errors) {
     device_claim_spec::validate(get(object, "spec"), &Path::new("spec"), errors);
 }
@@ -51,7 +54,7 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         let why = "field cannot be modified once set";
         errors.invalid(&path.child("allocation"), Value::Null, why);
     }
-    if get(now, "allocation") != get(before, "allocation") {
+    if !has(before, "allocation") {
         allocation(new, &path, errors);
     }
     let under = path.child("reservedFor");
@@ -72,6 +75,12 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     }
     if !consumers.is_empty() && !has(now, "allocation") {
         errors.forbidden(&under, "may not be specified when `allocated` is not set");
+    } else if has(new, "/metadata/deletionTimestamp")
+        && consumers.iter().any(|one| !list(before, "reservedFor").contains(one))
+    {
+        let why = "new entries may not be added while `deallocationRequested` or \
+                   `deletionTimestamp` are set";
+        errors.forbidden(&under, why);
     }
     device_statuses(now, &path.child("devices"), errors);
 }
@@ -161,7 +170,7 @@ fn allocation(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
     let devices = get(given, "devices");
     let under = path.child("devices");
     let results = under.child("results");
-    for (at, result) in list(devices, "results").iter().enumerate() {
+    for (at, result) in devices::items(devices, "results", &results, errors).iter().enumerate() {
         let path = results.index(at);
         let (name, at) = (text(result, "request"), path.child("request"));
         device_claim_spec::validate_request_reference(name, &names, &at, errors);
@@ -170,12 +179,16 @@ fn allocation(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.declarative(|errors| pool_name(pool, &path.child("pool"), errors));
         let device = text(result, "device");
         errors.invalid_each(&path.child("device"), device, meta::dns1123_label(device));
+        devices::validate_binding_conditions(result, &path, errors);
+        device_claim_spec::validate_tolerations(result, &path, errors);
         if let Some(id) = get(result, "shareID").as_str() {
             share_id(id, &path.child("shareID"), errors);
         }
     }
     let configs = under.child("config");
-    for (at, config) in list(devices, "config").iter().enumerate() {
+    for (at, config) in
+        devices::at_most(list(devices, "config"), MAX_CONFIGS, &configs, errors).iter().enumerate()
+    {
         let path = configs.index(at);
         match text(config, "source") {
             "" => errors.required(&path.child("source"), ""),

@@ -30,7 +30,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 }
 
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    errors.only_declarative(|errors| validate_create(new, errors));
+    validate_create(new, errors);
     let kind = "io.k8s.api.resource.v1.ResourceClaimTemplateSpec";
     errors.immutable_struct(&Path::new("spec"), kind, get(new, "spec"), get(old, "spec"));
 }

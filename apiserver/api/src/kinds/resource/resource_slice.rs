@@ -7,9 +7,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 use serde_json::Value;
 
 use crate::{
-    fields::{
-        entries, flag, get, has, integer, list, list_mut, object_mut, set_if_null, text, texts,
-    },
+    fields::{entries, flag, get, has, integer, list, list_mut, object_mut, set_if_null, text},
     go_text,
     kinds::definition::{KindDef, NoEffect},
     meta::{self, now_rfc3339},
@@ -41,6 +39,11 @@ const MAX_COUNTER_SETS: usize = 8;
 
 /// Counters in a set.
 const MAX_COUNTERS: usize = 32;
+
+/// Attributes and capacities of a device.
+const MAX_ATTRIBUTES: usize = 32;
+
+const MAX_TAINTS: usize = 16;
 
 fn validate_create(object: &Value, errors: &mut Errors) {
     let spec = get(object, "spec");
@@ -74,31 +77,63 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     }
     let any = |key: &str| all.iter().any(|device| !list(device, key).is_empty());
     let most = if any("taints") || any("consumesCounters") { MAX_DEVICES / 2 } else { MAX_DEVICES };
-    if all.len() > most {
-        errors.too_many(&under, all.len(), most);
-        return;
-    }
     let per_device = flag(spec, "perDeviceNodeSelection");
-    for (at, device) in all.iter().enumerate() {
-        let path = under.index(at);
-        device_nodes(device, per_device, &path, errors);
-        binding_conditions(device, &path, errors);
-        capacity::validate(device, &path, errors);
-        counters(device, &path, errors);
-        let name = text(device, "name");
-        errors.invalid_each(&path.child("name"), name, meta::dns1123_label(name));
-        if !seen.insert(name) {
-            errors.duplicate(&path, name);
+    limited(all, most, &under, errors, |device, path, errors| {
+        validate_device(device, per_device, path, errors);
+        if !seen.insert(text(device, "name")) {
+            errors.duplicate(path, text(device, "name"));
         }
-        for (at, one) in list(device, "taints").iter().enumerate() {
-            let under = path.child("taints");
-            devices::validate_taint(one, &under.index(at), errors);
+    });
+}
+
+/// Validates the items of a list. If there are too many, only declarative validation sees them.
+fn limited<'v>(
+    items: &'v [Value],
+    limit: usize,
+    path: &Path<'_>,
+    errors: &mut Errors,
+    mut check: impl FnMut(&'v Value, &Path<'_>, &mut Errors),
+) {
+    let mut all = |errors: &mut Errors| {
+        for (at, item) in items.iter().enumerate() {
+            check(item, &path.index(at), errors);
         }
-        let attributes = path.child("attributes");
-        for (name, value) in entries(device, "attributes") {
-            attribute(name, value, &attributes, errors);
-        }
+    };
+    if items.len() > limit {
+        errors.too_many(path, items.len(), limit);
+        errors.only_declarative(all);
+    } else {
+        all(errors);
     }
+}
+
+fn validate_device(device: &Value, per_device: bool, path: &Path<'_>, errors: &mut Errors) {
+    let name = text(device, "name");
+    errors.invalid_each(&path.child("name"), name, meta::dns1123_label(name));
+    let count = entries(device, "attributes").count() + entries(device, "capacity").count();
+    if count > MAX_ATTRIBUTES {
+        errors.invalid(
+            path,
+            count,
+            &format!(
+                "the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES}"
+            ),
+        );
+    }
+    for (name, value) in entries(device, "attributes") {
+        attribute(name, value, &path.child("attributes"), errors);
+    }
+    capacity::validate(device, path, errors);
+    limited(
+        list(device, "taints"),
+        MAX_TAINTS,
+        &path.child("taints"),
+        errors,
+        devices::validate_taint,
+    );
+    errors.declarative(|errors| counters(device, path, errors));
+    device_nodes(device, per_device, path, errors);
+    devices::validate_binding_conditions(device, path, errors);
 }
 
 fn placement(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -142,12 +177,7 @@ fn placement(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         node_selector::validate(selector, &path, errors);
         if list(selector, "nodeSelectorTerms").len() != 1 {
             let kind = "io.k8s.api.core.v1.NodeSelectorTerm";
-            let terms = list(selector, "nodeSelectorTerms").iter();
-            let terms: Vec<String> = terms.map(|term| go_text::shown(kind, term)).collect();
-            let shown = match terms.is_empty() {
-                true => "null".to_owned(),
-                false => format!("[{}]", terms.join(",")),
-            };
+            let shown = go_text::shown_list(kind, list(selector, "nodeSelectorTerms"));
             let why = "must have exactly one node selector term";
             errors.invalid_raw(&path.child("nodeSelectorTerms"), shown, why);
         }
@@ -163,21 +193,35 @@ fn attribute(name: &str, value: &Value, path: &Path<'_>, errors: &mut Errors) {
     let on = &kinds[..4];
     let set: Vec<&str> = on.iter().copied().filter(|kind| has(value, kind)).collect();
     let all = "`int`, `bool`, `string`, `version`, `ints`, `bools`, `strings`, `versions`";
-    match set.as_slice() {
-        [] => errors.invalid(&at, "", &format!("must specify one of: {all}")),
-        [_] => {}
-        many => {
-            let shown = format!("{{{}}}", many.join(", "));
-            errors.invalid(&at, shown, &format!("must specify exactly one of: {all}"));
-        }
+    if set.len() != 1 && shown != name {
+        // Upstream has two checks, and drops this one only if both name the same field.
+        let value = if set.is_empty() {
+            "\"\"".to_owned()
+        } else {
+            go_text::shown("io.k8s.api.resource.v1.DeviceAttribute", value)
+        };
+        errors.invalid_raw(&at, value, "exactly one value must be specified");
     }
+    errors.declarative(|errors| {
+        let at = path.key(name);
+        match set.as_slice() {
+            [] => errors.invalid(&at, "", &format!("must specify one of: {all}")),
+            [_] => {}
+            many => {
+                let shown = format!("{{{}}}", many.join(", "));
+                errors.invalid(&at, shown, &format!("must specify exactly one of: {all}"));
+            }
+        }
+    });
     let version = get(value, "version").as_str();
     if let Some(version) = version.filter(|version| !is_version(version)) {
         let why = "must be a string compatible with semver.org spec 2.0.0";
         errors.invalid(&at.child("version"), version, why);
     }
-    if text(value, "string").len() > 64 {
-        errors.too_long(&at.child("string"), 64);
+    for key in ["string", "version"] {
+        if text(value, key).len() > 64 {
+            errors.too_long(&at.child(key), 64);
+        }
     }
 }
 
@@ -196,17 +240,22 @@ fn shortened(key: &str) -> String {
 /// Validates the nodes of a device in a slice with `perDeviceNodeSelection`.
 fn device_nodes(device: &Value, per_device: bool, path: &Path<'_>, errors: &mut Errors) {
     let keys = ["nodeName", "nodeSelector", "allNodes"];
-    let chosen: Vec<String> =
-        keys.iter().filter(|key| has(device, key)).map(|key| format!("`{key}`")).collect();
+    let chosen: Vec<String> = keys
+        .iter()
+        .filter(|key| has(device, key) && device[**key] != false && device[**key] != "")
+        .map(|key| format!("`{key}`"))
+        .collect();
     if !per_device {
-        if !chosen.is_empty() {
+        if keys.iter().any(|key| has(device, key)) {
             let why = "`nodeName`, `nodeSelector` and `allNodes` can only be set if \
                        `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
             errors.invalid(path, Value::Null, why);
         }
         return;
     }
-    if let Some(name) = get(device, "nodeName").as_str() {
+    if device["nodeName"] == "" {
+        errors.invalid(&path.child("nodeName"), "", "must not be empty");
+    } else if let Some(name) = get(device, "nodeName").as_str() {
         errors.invalid_each(&path.child("nodeName"), name, meta::dns1123_subdomain(name));
     }
     if has(device, "nodeSelector") {
@@ -218,41 +267,10 @@ fn device_nodes(device: &Value, per_device: bool, path: &Path<'_>, errors: &mut 
     }
     let why = "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when \
                `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
-    match chosen.len() - usize::from(none) {
+    match chosen.len() {
         0 => errors.required(path, why),
         1 => {}
         _ => errors.invalid(path, format!("{{{}}}", chosen.join(", ")), why),
-    }
-}
-
-/// Validates the conditions that a device must meet before its Pod starts, and those for a failure.
-fn binding_conditions(device: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let (conditions, failures) = ("bindingConditions", "bindingFailureConditions");
-    let required: Vec<&str> = texts(device, conditions);
-    for key in [conditions, failures] {
-        let under = path.child(key);
-        let mut seen = BTreeSet::new();
-        for (at, condition) in texts(device, key).into_iter().enumerate() {
-            errors.invalid_each(&under.index(at), condition, meta::qualified_name(condition));
-            if !seen.insert(condition) {
-                errors.duplicate(&under.index(at), condition);
-            }
-            if key == failures && required.contains(&condition) {
-                let why = "bindingFailureConditions must not overlap with bindingConditions";
-                errors.invalid(&under.index(at), condition, why);
-            }
-        }
-    }
-    match (required.is_empty(), list(device, failures).is_empty()) {
-        (false, true) => {
-            let why = "bindingFailureConditions are required to use bindingConditions";
-            errors.invalid(&path.child(failures), Value::Null, why);
-        }
-        (true, false) => {
-            let why = "bindingConditions are required to use bindingFailureConditions";
-            errors.invalid(&path.child(conditions), Value::Null, why);
-        }
-        _ => {}
     }
 }
 
@@ -288,7 +306,11 @@ fn counter_sets(sets: &[Value], key: &str, path: &Path<'_>, errors: &mut Errors)
             _ => {}
         }
         if !seen.insert(name) {
-            errors.duplicate(&path, name);
+            let kind = if key == "name" { "CounterSet" } else { "DeviceCounterConsumption" };
+            errors.duplicate_raw(
+                &path,
+                crate::status::ordered_as(&format!("io.k8s.api.resource.v1.{kind}"), one),
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{entries, get, object_mut, text},
-    kinds::definition::KindDef,
+    kinds::definition::{KindDef, StatusMetadata},
     meta,
     shared::{devices, persistent_volume_spec, volume_source},
     status::{Errors, Path},
@@ -20,6 +20,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
+    status_metadata: StatusMetadata::FinalizersAndName,
     ..KindDef::DEFAULT
 };
 

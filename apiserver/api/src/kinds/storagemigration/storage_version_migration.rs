@@ -30,18 +30,11 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     if name.is_empty() {
         errors.required(&path.child("resource"), "resource is required to be set");
     } else {
-        joined(&path.child("resource"), name, &meta::dns1035_label(name), errors);
+        errors.invalid_joined(&path.child("resource"), name, &meta::dns1035_label(name), ",");
     }
     let group = text(resource, "group");
     if !group.is_empty() {
-        joined(&path.child("group"), group, &meta::dns1123_subdomain(group), errors);
-    }
-}
-
-/// Reports all details about a value in one error.
-fn joined(path: &Path<'_>, value: &str, details: &[String], errors: &mut Errors) {
-    if !details.is_empty() {
-        errors.invalid(path, value, &details.join(","));
+        errors.invalid_joined(&path.child("group"), group, &meta::dns1123_subdomain(group), ",");
     }
 }
 
@@ -67,9 +60,18 @@ fn status(new: &Value, old: &Value, errors: &mut Errors) {
     let under = path.child("resourceVersion");
     if !before.is_empty() && revision != before {
         errors.invalid(&under, revision, "field is immutable");
-    } else if !revision.is_empty() && revision.parse::<u64>().is_err() {
+    } else if !revision.is_empty()
+        && (revision.starts_with('0') || !revision.bytes().all(|b| b.is_ascii_digit()))
+    {
         let why = format!("resource version is not well formed: {revision}");
         errors.invalid(&under, revision, &why);
+    }
+    if new != old {
+        crate::shared::conditions::validate(
+            list(new, "conditions"),
+            &path.child("conditions"),
+            errors,
+        );
     }
     let is = |status: &Value, kind: &str, value: &str| {
         let mut all = list(status, "conditions").iter();

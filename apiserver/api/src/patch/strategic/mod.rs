@@ -46,3 +46,19 @@ pub fn apply(ty: Ty<'_>, object: &Value, patch: &Value) -> Result<Value, Error> 
     let patch = patch.as_object().unwrap_or(&empty).clone();
     merge::merge_object(Some(ty), object, patch).map(Value::Object)
 }
+
+/// Formats a patch for an error. Upstream quotes it after the merge, which removes nulls from the values that it adds.
+pub fn printed(object: &Value, patch: &Value) -> String {
+    fn merged(object: &Value, patch: &mut Value) {
+        match (object, patch) {
+            (Value::Object(_), Value::Object(patch)) => {
+                patch.iter_mut().for_each(|(key, value)| merged(&object[key], value))
+            }
+            (Value::Array(_), Value::Array(_)) => {}
+            (_, added) => directives::drop_nulls(added),
+        }
+    }
+    let mut patch = patch.clone();
+    merged(object, &mut patch);
+    super::printed(&patch)
+}

@@ -13,5 +13,5 @@ pub(crate) use self::{
     merge::merge,
     remove::{remove, with_named_fields},
     shape::Shape,
-    validate::validate,
+    validate::{has_keys, validate},
 };

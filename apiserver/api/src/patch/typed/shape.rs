@@ -126,14 +126,10 @@ fn known<'a>(ty: Ty<'a>, value: &Value) -> Form<'a> {
             | Scalar::SchemaOrArray
             | Scalar::SchemaOrStrings
             | Scalar::IntOrString => Shape::Opaque.form(value),
-            Scalar::Quantity => Form::Scalar(Leaf::Any),
+            Scalar::Quantity | Scalar::Time | Scalar::MicroTime => Form::Scalar(Leaf::Any),
             Scalar::Bool => Form::Scalar(Leaf::Boolean),
             Scalar::Int32 | Scalar::Int64 | Scalar::Float64 => Form::Scalar(Leaf::Numeric),
-            Scalar::String
-            | Scalar::Bytes
-            | Scalar::Time
-            | Scalar::MicroTime
-            | Scalar::Duration => Form::Scalar(Leaf::Text),
+            Scalar::String | Scalar::Bytes | Scalar::Duration => Form::Scalar(Leaf::Text),
         },
     }
 }

@@ -105,3 +105,17 @@ impl Validator {
         }
     }
 }
+
+/// Whether all items of associative lists have keys, without which their fields can't have owners.
+pub(crate) fn has_keys(shape: Shape<'_>, value: &Value) -> bool {
+    match (shape.form(value), value) {
+        (Form::List(form), Value::Array(items)) => {
+            items.iter().all(|item| form.element(0, item).is_ok() && has_keys(form.elem, item))
+        }
+        (Form::Map(form), Value::Object(fields)) => fields
+            .iter()
+            .filter(|(_, value)| value.is_object() || value.is_array())
+            .all(|(name, value)| form.field(name).is_none_or(|shape| has_keys(shape, value))),
+        _ => true,
+    }
+}

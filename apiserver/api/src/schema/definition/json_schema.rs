@@ -14,7 +14,20 @@ impl<'s> Schema<'s> {
     /// Value of a keyword; `None` if it is Go's zero value.
     pub(super) fn get(self, key: &str) -> Option<&'s Value> {
         self.0.get(key).filter(|value| match value {
-            Value::Null | Value::Bool(false) => false,
+            Value::Null => false,
+            // Pointers in Go.
+            _ if matches!(
+                key,
+                "$ref"
+                    | "additionalItems"
+                    | "externalDocs"
+                    | "x-kubernetes-list-type"
+                    | "x-kubernetes-map-type"
+            ) =>
+            {
+                true
+            }
+            Value::Bool(false) => false,
             Value::String(text) => !text.is_empty(),
             Value::Array(items) => !items.is_empty(),
             Value::Object(map) => !map.is_empty() || matches!(key, "items" | "not" | "default"),
@@ -58,7 +71,12 @@ impl<'s> Schema<'s> {
 
     /// `properties`
     pub(super) fn properties(self) -> impl Iterator<Item = (&'s str, Schema<'s>)> {
-        let fields = self.0.get("properties").and_then(Value::as_object).into_iter().flatten();
+        self.named("properties")
+    }
+
+    /// The schemas in a map.
+    pub(super) fn named(self, key: &'static str) -> impl Iterator<Item = (&'s str, Schema<'s>)> {
+        let fields = self.0.get(key).and_then(Value::as_object).into_iter().flatten();
         fields.filter_map(|(name, schema)| Some((name.as_str(), Schema::new(schema)?)))
     }
 
@@ -75,5 +93,10 @@ impl<'s> Schema<'s> {
     /// Returns whether `additionalProperties` is set; false counts.
     pub(super) fn has_additional(self) -> bool {
         self.0.get("additionalProperties").is_some_and(|value| !value.is_null())
+    }
+
+    /// Whether a key is written as `false`.
+    pub(super) fn is_false(self, key: &str) -> bool {
+        self.0.get(key) == Some(&Value::Bool(false))
     }
 }

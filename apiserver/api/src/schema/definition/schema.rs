@@ -62,7 +62,8 @@ pub(super) fn check(written: &Value, path: &Path<'_>, engine: &dyn Engine) -> Ve
 
 /// Finds a keyword that can't be represented in a structural schema.
 fn unsupported_key(schema: Schema<'_>) -> Option<&'static str> {
-    const KEYS: [&str; 8] = [
+    const KEYS: [&str; 9] = [
+        "x-kubernetes-preserve-unknown-fields",
         "id",
         "$schema",
         "$ref",
@@ -74,6 +75,7 @@ fn unsupported_key(schema: Schema<'_>) -> Option<&'static str> {
     ];
     let unusable = |key: &&str| match *key {
         "items" => schema.get("items").is_some_and(Value::is_array),
+        "x-kubernetes-preserve-unknown-fields" => schema.is_false(key),
         key => schema.has(key),
     };
     KEYS.into_iter().find(|key| unusable(key)).or_else(|| {
@@ -142,6 +144,14 @@ impl Walker<'_> {
         self.additional(schema, path, place);
         self.properties(schema, path, place);
         self.junctors(schema, path, place);
+        for key in ["definitions", "dependencies"] {
+            for (name, inner) in schema.named(key) {
+                self.schema(inner, &path.field(key).key(name), &self.inner(schema, place, None));
+            }
+        }
+        for (at, inner) in schema.schemas("items").enumerate() {
+            self.schema(inner, &path.field("items").index(at), &self.inner(schema, place, None));
+        }
         if let Some(items) = schema.schema("items") {
             let mut inner = self.inner(schema, place, place.node.and_then(|n| n.items.as_deref()));
             if schema.text("x-kubernetes-list-type") != "map" {
@@ -192,6 +202,16 @@ impl Walker<'_> {
         if schema.get("items").is_some_and(Value::is_array) {
             let why = "items must be a schema object and not an array";
             self.forbidden(&path.field("items"), why);
+        }
+        let preserves = "x-kubernetes-preserve-unknown-fields";
+        if schema.is_false(preserves) {
+            self.report.add(|| {
+                FieldError::invalid(
+                    &path.field(preserves).to_string(),
+                    false,
+                    "must be true or undefined",
+                )
+            });
         }
         let embedded = "x-kubernetes-embedded-resource";
         if place.implied && schema.has(embedded) {

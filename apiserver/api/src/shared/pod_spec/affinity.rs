@@ -13,10 +13,10 @@ pub(crate) const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecutio
 
 pub(crate) const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-pub(crate) fn validate(affinity: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn validate(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     node(get(affinity, "nodeAffinity"), &path.child("nodeAffinity"), errors);
     for key in ["podAffinity", "podAntiAffinity"] {
-        pod(get(affinity, key), added, &path.child(key), errors);
+        pod(get(affinity, key), &path.child(key), errors);
     }
 }
 
@@ -44,27 +44,27 @@ fn weight(preference: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-fn pod(affinity: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
+fn pod(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     let required = path.child(REQUIRED);
     for (at, term) in list(affinity, REQUIRED).iter().enumerate() {
-        self::term(term, added, &required.index(at), errors);
+        self::term(term, &required.index(at), errors);
     }
     let preferred = path.child(PREFERRED);
     for (at, preference) in list(affinity, PREFERRED).iter().enumerate() {
         let path = preferred.index(at);
         weight(preference, &path, errors);
-        term(get(preference, "podAffinityTerm"), added, &path.child("podAffinityTerm"), errors);
+        term(get(preference, "podAffinityTerm"), &path.child("podAffinityTerm"), errors);
     }
 }
 
-fn term(term: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
+fn term(term: &Value, path: &Path<'_>, errors: &mut Errors) {
     for key in ["labelSelector", "namespaceSelector"] {
         label_selector::validate(get(term, key), &path.child(key), errors);
     }
     for name in texts(term, "namespaces") {
         errors.invalid_each(&path.child("namespace"), name, meta::dns1123_label(name));
     }
-    match_keys(term, added, path, errors);
+    match_keys(term, path, errors);
     let key = text(term, "topologyKey");
     let at = path.child("topologyKey");
     if key.is_empty() {
@@ -73,12 +73,12 @@ fn term(term: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
     errors.invalid_each(&at, key, meta::label_key(key));
 }
 
-fn match_keys(term: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
+fn match_keys(term: &Value, path: &Path<'_>, errors: &mut Errors) {
     let selector = get(term, "labelSelector");
     for key in ["matchLabelKeys", "mismatchLabelKeys"] {
         label_keys::validate(term, key, selector, path, errors);
     }
-    label_keys::validate_not_selected(term, selector, added, path, errors);
+    label_keys::validate_not_selected(term, selector, path, errors);
     let other: Vec<&str> = texts(term, "mismatchLabelKeys");
     let path = path.child("matchLabelKeys");
     for (at, key) in texts(term, "matchLabelKeys").into_iter().enumerate() {

@@ -40,7 +40,7 @@ pub(crate) fn containers(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors
         let path = path.index(at);
         common(ctx, container, &path, errors);
         let name = text(container, "name");
-        if !name.is_empty() && !seen.insert(name) {
+        if !seen.insert(name) {
             errors.duplicate(&path.child("name"), name);
         }
         lifecycle(ctx, container, &path, errors);
@@ -52,21 +52,34 @@ pub(crate) fn containers(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors
 
 /// Validates init containers, including sidecars.
 pub(crate) fn init_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors) {
-    let path = path.child("initContainers");
+    let all = path.child("initContainers");
     let running = list(ctx.spec, "containers").iter().map(|c| text(c, "name"));
     let mut seen: BTreeSet<&str> = running.collect();
     for (at, container) in list(ctx.spec, "initContainers").iter().enumerate() {
-        let path = path.index(at);
+        let path = all.index(at);
         common(ctx, container, &path, errors);
         let name = text(container, "name");
-        if !name.is_empty() && !seen.insert(name) {
+        if seen.contains(name) {
             errors.duplicate(&path.child("name"), name);
+        } else if !name.is_empty() {
+            seen.insert(name);
         }
         restart(container, &path, errors);
         if text(container, "restartPolicy") == "Always" {
             lifecycle(ctx, container, &path, errors);
             probes::validate(container, &path, errors);
         } else {
+            for (at, policy) in list(container, "resizePolicy").iter().enumerate() {
+                if policy["restartPolicy"] == "RestartContainer" {
+                    let why =
+                        "must not be set to 'RestartContainer' for non-sidecar initContainers";
+                    errors.invalid(
+                        &path.child("resizePolicy").index(at).child("restartPolicy"),
+                        "RestartContainer",
+                        why,
+                    );
+                }
+            }
             for key in ["lifecycle", "livenessProbe", "readinessProbe", "startupProbe"] {
                 if has(container, key) {
                     let why = "may not be set for init containers without restartPolicy=Always";
@@ -75,7 +88,7 @@ pub(crate) fn init_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &mut E
             }
         }
         let alone = std::slice::from_ref(container);
-        ports::validate_host_ports_of_one(alone, &path, errors);
+        ports::validate_host_ports(alone, &all, errors);
     }
 }
 
@@ -89,7 +102,7 @@ pub(crate) fn ephemeral_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &
         let path = path.index(at);
         common(ctx, container, &path, errors);
         let name = text(container, "name");
-        if !name.is_empty() && !seen.insert(name) {
+        if !seen.insert(name) {
             errors.duplicate(&path.child("name"), name);
         }
         let target = text(container, "targetContainerName");
@@ -103,7 +116,7 @@ pub(crate) fn ephemeral_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &
         for key in NOT_EPHEMERAL {
             let value = get(container, key);
             let empty = value.is_null()
-                || value.as_object().is_some_and(serde_json::Map::is_empty)
+                || key == "resources" && value.as_object().is_some_and(serde_json::Map::is_empty)
                 || value.as_array().is_some_and(Vec::is_empty);
             if !empty {
                 let why = "cannot be set for an Ephemeral Container";
@@ -151,11 +164,19 @@ fn common(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut Er
         other => errors.one_of(&policy, other, &["Always", "IfNotPresent", "Never"]),
     }
     resources::requirements(ctx, get(container, "resources"), &path.child("resources"), errors);
-    resize(container, path, errors);
+    resize(ctx, container, path, errors);
     security_context::container(container, path, errors);
+    if text(container, "/securityContext/procMount") == "Unmasked" && ctx.spec["hostUsers"] != false
+    {
+        errors.invalid(
+            &path.child("securityContext.procMount"),
+            "Unmasked",
+            "`hostUsers` must be false to use `Unmasked`",
+        );
+    }
 }
 
-fn resize(container: &Value, path: &Path<'_>, errors: &mut Errors) {
+fn resize(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut Errors) {
     let under = path.child("resizePolicy");
     let mut seen = BTreeSet::new();
     for (at, policy) in list(container, "resizePolicy").iter().enumerate() {
@@ -163,6 +184,14 @@ fn resize(container: &Value, path: &Path<'_>, errors: &mut Errors) {
         let resource = text(policy, "resourceName");
         if !seen.insert(resource) {
             errors.duplicate(&path, resource);
+        }
+        let restart = text(policy, "restartPolicy");
+        if ctx.spec["restartPolicy"] == "Never" && restart != "NotRequired" {
+            errors.invalid(
+                &under,
+                restart,
+                "must be 'NotRequired' when pod `restartPolicy` is 'Never'",
+            );
         }
         let known = ["NotRequired", "RestartContainer"];
         for (value, known) in
@@ -185,6 +214,9 @@ fn restart(container: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&at, "must specify restartPolicy when restart rules are used");
     }
     let path = path.child("restartPolicyRules");
+    if rules.len() > 20 {
+        errors.too_many(&path, rules.len(), 20);
+    }
     for (at, rule) in rules.iter().enumerate() {
         let path = path.index(at);
         let known = ["Restart", "RestartAllContainers"];
@@ -216,8 +248,7 @@ fn lifecycle(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut
             let grace = integer(ctx.spec, "terminationGracePeriodSeconds").unwrap_or(30);
             if seconds < 0 || seconds > grace {
                 let why = format!(
-                    "must be non-negative and less than terminationGracePeriodSeconds ({grace}). \
-                     Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep."
+                    "must be non-negative and less than terminationGracePeriodSeconds ({grace})"
                 );
                 errors.invalid(&path.child("sleep"), seconds, &why);
             }

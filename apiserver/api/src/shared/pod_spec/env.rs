@@ -98,17 +98,26 @@ fn file_ref(ctx: &Context<'_>, source: &Value, path: &Path<'_>, errors: &mut Err
     let at_volume = path.child("volumeName");
     if volume.is_empty() {
         errors.required(&at_volume, "");
+    } else {
+        errors.invalid_each(&at_volume, volume, meta::dns1123_label(volume));
     }
     match text(source, "path") {
         "" => errors.required(&path.child("path"), ""),
         text => volume_files::validate_no_backsteps(text, &path.child("path"), errors),
     }
-    errors.declarative(|errors| match ctx.volumes.get(volume) {
-        None => errors.not_found(&at_volume, volume, ""),
-        Some(found) if !has(found, "emptyDir") => {
-            errors.invalid(&at_volume, volume, "referenced volume must be of type emptyDir");
+    errors.declarative(|errors| {
+        match ctx
+            .volumes
+            .get(volume)
+            .copied()
+            .or_else(|| list(ctx.spec, "volumes").iter().rfind(|one| text(one, "name") == volume))
+        {
+            None => errors.not_found(&at_volume, volume, ""),
+            Some(found) if !has(found, "emptyDir") => {
+                errors.invalid(&at_volume, volume, "referenced volume must be of type emptyDir");
+            }
+            Some(_) => {}
         }
-        Some(_) => {}
     });
 }
 

@@ -28,21 +28,24 @@ pub(crate) fn validate(
     }
 }
 
-/// Checks that the keys are not also in the selector. `added` is the number of expressions that the server added for
-/// each key when the Pod was created.
+/// Checks that the selector has none of `matchLabelKeys` twice: the server adds each of them once to that of a Pod.
 pub(crate) fn validate_not_selected(
     holder: &Value,
     selector: &Value,
-    added: usize,
     path: &Path<'_>,
     errors: &mut Errors,
 ) {
-    for (at, key) in texts(holder, "matchLabelKeys").into_iter().enumerate() {
-        let listed = get(selector, "matchLabels").get(key).is_some();
-        let rules = list(selector, "matchExpressions").iter();
-        if listed || rules.filter(|rule| text(rule, "key") == key).count() > added {
-            let why = "exists in both matchLabelKeys and labelSelector";
-            errors.invalid(&path.index(at), key, why);
+    let keys: std::collections::HashMap<&str, usize> =
+        texts(holder, "matchLabelKeys").into_iter().zip(0..).collect();
+    let mut seen = std::collections::HashSet::new();
+    for key in list(selector, "matchExpressions").iter().map(|rule| text(rule, "key")) {
+        let is_repeated = !seen.insert(key) || get(selector, "matchLabels").get(key).is_some();
+        if is_repeated && let Some(at) = keys.get(key) {
+            errors.invalid(
+                &path.index(*at),
+                key,
+                "exists in both matchLabelKeys and labelSelector",
+            );
         }
     }
 }

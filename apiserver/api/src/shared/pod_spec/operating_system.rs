@@ -21,12 +21,7 @@ pub(crate) fn os(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors) {
     match text(os, "name") {
         "" => errors.required(&under.child("name"), ""),
         "linux" => linux(ctx, path, errors),
-        "windows" => {
-            if has(ctx.spec, "resources") {
-                let why = "may not be set for a windows pod";
-                errors.forbidden(&path.child("resources"), why);
-            }
-        }
+        "windows" => windows(ctx.spec, path, errors),
         other => errors.not_supported(&under, other, &["linux", "windows"]),
     }
 }
@@ -108,6 +103,54 @@ pub(crate) fn host_users(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors
             if !list(container, "volumeDevices").is_empty() {
                 errors.forbidden(&under.index(index).child("volumeDevices"), why);
             }
+        }
+    }
+}
+
+/// Fields of a Pod's security context that only Linux has.
+const LINUX_POD: [&str; 11] = [
+    "appArmorProfile",
+    "seLinuxOptions",
+    "seccompProfile",
+    "fsGroup",
+    "fsGroupChangePolicy",
+    "sysctls",
+    "runAsUser",
+    "runAsGroup",
+    "supplementalGroups",
+    "supplementalGroupsPolicy",
+    "seLinuxChangePolicy",
+];
+
+/// Fields of a container's security context that only Linux has.
+const LINUX_CONTAINER: [&str; 10] = [
+    "appArmorProfile",
+    "seLinuxOptions",
+    "seccompProfile",
+    "capabilities",
+    "readOnlyRootFilesystem",
+    "privileged",
+    "allowPrivilegeEscalation",
+    "procMount",
+    "runAsUser",
+    "runAsGroup",
+];
+
+fn windows(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let mut forbid = |holder: &Value, keys: &[&str], path: &Path<'_>| {
+        for key in keys.iter().filter(|key| has(holder, key)) {
+            errors.forbidden(&path.child(key), "cannot be set for a windows pod");
+        }
+    };
+    forbid(spec, &["hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"], path);
+    forbid(&spec["securityContext"], &LINUX_POD, &path.child("securityContext"));
+    for key in CONTAINERS {
+        for (at, container) in list(spec, key).iter().enumerate() {
+            forbid(
+                &container["securityContext"],
+                &LINUX_CONTAINER,
+                &path.child(key).index(at).child("securityContext"),
+            );
         }
     }
 }

@@ -46,17 +46,6 @@ pub(crate) fn validate_host_ports(containers: &[Value], path: &Path<'_>, errors:
     }
 }
 
-/// Checks that no host port is used twice in an init container.
-pub(crate) fn validate_host_ports_of_one(
-    containers: &[Value],
-    path: &Path<'_>,
-    errors: &mut Errors,
-) {
-    for container in containers {
-        conflicts(container, path, &mut BTreeSet::new(), errors);
-    }
-}
-
 fn conflicts(container: &Value, path: &Path<'_>, seen: &mut BTreeSet<String>, errors: &mut Errors) {
     let path = path.child("ports");
     for (at, port) in list(container, "ports").iter().enumerate() {

@@ -19,12 +19,22 @@ pub(crate) fn requirements(
     path: &Path<'_>,
     errors: &mut Errors,
 ) {
+    amounts(resources, container_name, path, errors);
+    container_claims(ctx, resources, path, errors);
+}
+
+fn amounts(
+    resources: &Value,
+    check_name: fn(&str, &Path<'_>, &mut Errors),
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
     let (limits, requests) = (get(resources, "limits"), get(resources, "requests"));
     let (mut cpu_or_memory, mut huge) = (false, false);
     let under = path.child("limits");
     for (name, value) in entries(resources, "limits") {
         let path = under.key(name);
-        errors.invalid_each(&path, name, resource_list::container_name_errors(name));
+        check_name(name, &path, errors);
         resource_list::validate_quantity(name, value, &path, errors);
         if name.starts_with("hugepages-") {
             huge = true;
@@ -35,7 +45,7 @@ pub(crate) fn requirements(
     let under = path.child("requests");
     for (name, value) in entries(resources, "requests") {
         let path = under.key(name);
-        errors.invalid_each(&path, name, resource_list::container_name_errors(name));
+        check_name(name, &path, errors);
         resource_list::validate_quantity(name, value, &path, errors);
         within_limit(name, value, entry(limits, name), &under, errors);
         if name.starts_with("hugepages-") {
@@ -49,7 +59,6 @@ pub(crate) fn requirements(
     if huge && !cpu_or_memory {
         errors.forbidden(path, "HugePages require cpu or memory");
     }
-    container_claims(ctx, resources, path, errors);
 }
 
 fn within_limit(name: &str, value: &Value, limit: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -58,7 +67,7 @@ fn within_limit(name: &str, value: &Value, limit: &Value, path: &Path<'_>, error
     else {
         return;
     };
-    let fixed = resource_list::is_extended(name) || name.starts_with("hugepages-");
+    let fixed = !resource_list::is_native(name) || name.starts_with("hugepages-");
     if fixed && request != limit {
         let why = format!("must be equal to {name} limit of {limit}");
         errors.invalid(path, value.clone(), &why);
@@ -71,7 +80,7 @@ fn within_limit(name: &str, value: &Value, limit: &Value, path: &Path<'_>, error
 fn missing_limits(limits: &Value, requests: &Value, path: &Path<'_>, errors: &mut Errors) {
     let names = requests.as_object().into_iter().flat_map(serde_json::Map::keys);
     for name in names {
-        let fixed = resource_list::is_extended(name) || name.starts_with("hugepages-");
+        let fixed = !resource_list::is_native(name) || name.starts_with("hugepages-");
         if fixed && entry(limits, name).is_null() {
             errors.required(path, "Limit must be set for non overcommitable resources");
         }
@@ -161,40 +170,31 @@ pub(crate) fn pod_level(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors)
         return;
     }
     let path = path.child("resources");
+    if text(ctx.spec, "/os/name") == "windows" {
+        return errors.forbidden(&path, "may not be set for a windows pod");
+    }
     if !list(resources, "claims").is_empty() {
         let why = "claims may not be set for Resources at pod-level";
         errors.forbidden(&path.child("claims"), why);
     }
-    let supported = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
-    for key in ["limits", "requests"] {
-        let under = path.child(key);
-        for (name, _) in entries(resources, key) {
-            if !supported(name) {
-                errors.not_supported(
-                    &under.key(name),
-                    name.as_str(),
-                    &["cpu", "hugepages-", "memory"],
-                );
-            }
-        }
-    }
-    requirements(ctx, resources, &path, errors);
+    amounts(resources, pod_level_name, &path, errors);
+    container_claims(ctx, resources, &path, errors);
     aggregate(ctx, resources, &path, errors);
 }
 
 /// Checks that pod-level requests cover those of the containers, and that no container has a higher limit than the Pod.
 fn aggregate(ctx: &Context<'_>, resources: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let under = path.child("requests");
-    for (name, value) in entries(resources, "requests") {
-        let mut sum = Quantity::default();
-        for container in list(ctx.spec, "containers") {
-            let requests = get(get(container, "resources"), "requests");
-            sum = sum.plus(resource_list::quantity(entry(requests, name)).unwrap_or_default());
-        }
-        if resource_list::quantity(value).is_some_and(|request| request < sum) {
-            let why =
-                format!("must be greater than or equal to aggregate container requests of {sum}");
-            errors.invalid(&under.key(name), value.clone(), &why);
+    for key in ["requests", "limits"] {
+        for (name, value) in entries(resources, key)
+            .filter(|(name, _)| key == "requests" || name.starts_with("hugepages-"))
+        {
+            if let Some(sum) = total(ctx.spec, key, name)
+                && resource_list::quantity(value).is_some_and(|own| own < sum)
+            {
+                let why =
+                    format!("must be greater than or equal to aggregate container {key} of {sum}");
+                errors.invalid(&path.child(key).key(name), value.clone(), &why);
+            }
         }
     }
     let under = path.child("containers");
@@ -213,4 +213,37 @@ fn aggregate(ctx: &Context<'_>, resources: &Value, path: &Path<'_>, errors: &mut
             }
         }
     }
+}
+
+fn pod_level_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
+    let messages = resource_list::name_errors(name);
+    if messages.is_empty() && !matches!(name, "cpu" | "memory") && !name.starts_with("hugepages-") {
+        errors.not_supported(path, name, &["cpu", "hugepages-", "memory"]);
+    }
+    errors.invalid_each(path, name, messages);
+}
+
+fn container_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
+    errors.invalid_each(path, name, resource_list::container_name_errors(name));
+}
+
+/// Validates the overhead of a Pod, by the rules for limits.
+pub(crate) fn overhead(overhead: &Value, path: &Path<'_>, errors: &mut Errors) {
+    if !overhead.is_null() {
+        amounts(&serde_json::json!({"limits": overhead}), container_name, path, errors);
+    }
+}
+
+/// The most that the containers of a Pod request or may use at one time; `None` if none names the resource.
+pub(crate) fn total(spec: &Value, key: &str, name: &str) -> Option<Quantity> {
+    let of = |container: &Value| resource_list::quantity(&container["resources"][key][name]);
+    let (mut sidecars, mut peak) = (None, None);
+    for container in list(spec, "initContainers") {
+        let running = of(container).into_iter().chain(sidecars).reduce(Quantity::plus);
+        peak = peak.max(running);
+        if container["restartPolicy"] == "Always" {
+            sidecars = running;
+        }
+    }
+    peak.max(list(spec, "containers").iter().filter_map(of).chain(sidecars).reduce(Quantity::plus))
 }

@@ -8,7 +8,7 @@ use crate::{
     status::{Errors, Path},
 };
 
-pub(crate) fn validate(spec: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn validate(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.child("topologySpreadConstraints");
     let all = list(spec, "topologySpreadConstraints");
     for (at, one) in all.iter().enumerate() {
@@ -39,7 +39,7 @@ pub(crate) fn validate(spec: &Value, added: usize, path: &Path<'_>, errors: &mut
         }
         let selector = get(one, "labelSelector");
         label_keys::validate(one, "matchLabelKeys", selector, &path, errors);
-        label_keys::validate_not_selected(one, selector, added, &path, errors);
+        label_keys::validate_not_selected(one, selector, &path, errors);
         label_selector::validate(selector, &path.child("labelSelector"), errors);
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    fields::{entries, flag, get, has, integer, list, text, texts},
+    fields::{flag, get, has, integer, list, text, texts},
     meta,
     shared::{
         addresses, metadata,
@@ -11,19 +11,16 @@ use crate::{
             affinity, containers, context::Context, dns, gates, operating_system, resources,
             security_context, topology_spread, volumes,
         },
-        resource_list, taints,
+        taints,
     },
     status::{Errors, Path},
 };
 
-/// `added` is the number of expressions that the server adds to selectors for each label key: one in a Pod, none in a
-/// template.
-pub(crate) fn validate(spec: &Value, added: usize, path: &Path<'_>, errors: &mut Errors) {
-    let named = list(spec, "volumes").iter().map(|volume| (text(volume, "name"), volume));
+pub(crate) fn validate(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let claims = list(spec, "resourceClaims").iter().map(|claim| text(claim, "name"));
     let mut ctx = Context {
         spec,
-        volumes: named.collect(),
+        volumes: std::collections::BTreeMap::new(),
         claims: claims.filter(|name| !name.is_empty()).collect(),
     };
     volumes::validate(&mut ctx, path, errors);
@@ -37,11 +34,11 @@ pub(crate) fn validate(spec: &Value, added: usize, path: &Path<'_>, errors: &mut
     metadata::validate_labels(spec, "nodeSelector", path, errors);
     security_context::pod(&ctx, path, errors);
     pull_secrets(spec, path, errors);
-    affinity::validate(get(spec, "affinity"), added, &path.child("affinity"), errors);
+    affinity::validate(get(spec, "affinity"), &path.child("affinity"), errors);
     dns::config(spec, path, errors);
     gates::readiness_gates(spec, path, errors);
     gates::scheduling_gates(spec, path, errors);
-    topology_spread::validate(spec, added, path, errors);
+    topology_spread::validate(spec, path, errors);
     operating_system::windows_host_process(spec, path, errors);
     operating_system::host_users(&ctx, path, errors);
     names_and_deadline(spec, path, errors);
@@ -88,10 +85,13 @@ fn names_and_deadline(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     if has(spec, "hostnameOverride") {
         let name = text(spec, "hostnameOverride");
         let at = path.child("hostnameOverride");
-        errors.invalid_each(&at, name, meta::dns1123_subdomain(name));
-        if flag(spec, "hostNetwork") {
-            errors.invalid(&at, name, "must not be set when `hostNetwork` is true");
+        for key in ["setHostnameAsFQDN", "hostNetwork"].into_iter().filter(|key| flag(spec, key)) {
+            errors.forbidden(&at, &format!("may not be specified when {key} is true"));
         }
+        if name.len() > 64 {
+            errors.too_long(&at, 64);
+        }
+        errors.invalid_each(&at, name, meta::dns1123_subdomain(name));
     }
 }
 
@@ -100,28 +100,30 @@ fn host_aliases(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (at, alias) in list(spec, "hostAliases").iter().enumerate() {
         let path = path.index(at);
         addresses::validate_ip(text(alias, "ip"), &path.child("ip"), errors);
-        for host in texts(alias, "hostnames") {
-            errors.invalid_each(&path.child("hostnames"), host, meta::dns1123_subdomain(host));
+        for (at, host) in texts(alias, "hostnames").into_iter().enumerate() {
+            errors.invalid_each(
+                &path.child("hostnames").index(at),
+                host,
+                meta::dns1123_subdomain(host),
+            );
         }
     }
 }
 
 fn classes_and_overhead(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     for key in ["priorityClassName", "runtimeClassName"] {
-        let name = text(spec, key);
-        if !name.is_empty() {
+        if let Some(name) = get(spec, key).as_str() {
             errors.invalid_each(&path.child(key), name, meta::dns1123_subdomain(name));
         }
     }
     if has(spec, "preemptionPolicy") {
         let known = ["PreemptLowerPriority", "Never"];
-        errors.one_of(&path.child("preemptionPolicy"), text(spec, "preemptionPolicy"), &known);
+        errors.required_one_of(
+            &path.child("preemptionPolicy"),
+            text(spec, "preemptionPolicy"),
+            &known,
+        );
     }
-    let overhead = path.child("overhead");
-    let overhead = overhead.child("limits");
-    for (name, value) in entries(spec, "overhead") {
-        let at = overhead.key(name);
-        errors.invalid_each(&at, name, resource_list::container_name_errors(name));
-        resource_list::validate_quantity(name, value, &at, errors);
-    }
+
+    resources::overhead(get(spec, "overhead"), &path.child("overhead"), errors);
 }

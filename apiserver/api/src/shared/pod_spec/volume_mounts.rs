@@ -113,7 +113,7 @@ pub(crate) fn devices(ctx: &Context<'_>, container: &Value, path: &Path<'_>, err
         if name.is_empty() {
             errors.required(&at_name, "");
         }
-        if !names.insert(name) {
+        if !names.insert(name) && !name.is_empty() {
             errors.invalid(&at_name, name, "must be unique");
         }
         match ctx.volumes.get(name) {

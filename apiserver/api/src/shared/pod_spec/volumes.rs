@@ -1,7 +1,5 @@
 //! Volumes of a Pod.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 
 use crate::{
@@ -21,25 +19,25 @@ const DEFAULT_MODE: i64 = 0o644;
 /// Validates all volumes. Invalid ones are not added to the context, so that they can't be mounted either.
 pub(crate) fn validate(ctx: &mut Context<'_>, path: &Path<'_>, errors: &mut Errors) {
     let path = path.child("volumes");
-    let mut seen = BTreeSet::new();
+
     for (at, volume) in list(ctx.spec, "volumes").iter().enumerate() {
         let path = path.index(at);
         let name = text(volume, "name");
         let before = errors.len();
         volume_source::validate(volume, VolumeKind::Pod, &path, errors);
-        if errors.len() > before {
-            ctx.volumes.remove(name);
-        }
+
         let at = path.child("name");
-        if name.is_empty() {
-            errors.required(&at, "");
-            continue;
+        match name {
+            "" => errors.required(&at, ""),
+            name => errors.invalid_each(&at, name, meta::dns1123_label(name)),
         }
-        let messages = meta::dns1123_label(name);
-        if messages.is_empty() && !seen.insert(name) {
+        if ctx.volumes.contains_key(name) {
             errors.duplicate(&at, name);
         }
-        errors.invalid_each(&at, name, messages);
+        // Containers can mount only valid volumes.
+        if errors.len() == before {
+            ctx.volumes.insert(name, volume);
+        }
     }
 }
 

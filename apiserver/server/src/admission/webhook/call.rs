@@ -3,7 +3,7 @@
 use api::status::Status;
 use bytes::Bytes;
 use http::{Request, header};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::configuration::Webhook;
 use super::review::{self, Verdict};
@@ -30,7 +30,9 @@ pub(super) async fn call(
         return Err(webhook.refuse_dry_run());
     }
     let uid = uuid::Uuid::new_v4().to_string();
-    let document = review::request(review, kind, object, &uid).await?;
+    let mut document =
+        json!({"kind": "AdmissionReview", "apiVersion": webhook.version.api_version()});
+    document["request"] = review::request(review, kind, object, &uid).await?;
     match send(webhook, review, &document, &uid).await {
         Ok(verdict) => {
             for (key, value) in &verdict.audit_annotations {
@@ -80,5 +82,5 @@ async fn send(
         let text: String = text.chars().take(1024).collect();
         return Err(format!("failed to call webhook: {}: {}", response.status(), text.trim()));
     }
-    review::response(response.body(), uid)
+    review::response(response.body(), uid, webhook.version)
 }

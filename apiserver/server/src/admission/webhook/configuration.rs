@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
 
+use super::review::Version;
 use crate::admission::Review;
 use crate::admission::conditions::Conditions;
 use crate::admission::expressions::Variables;
@@ -33,6 +34,7 @@ pub struct Webhook {
     /// Server and path, or what is wrong with the client configuration.
     pub client: Result<(Backend, String), String>,
     pub timeout: Duration,
+    pub version: Version,
     /// A failed call lets the write pass (`failurePolicy: Ignore`).
     pub ignores_failure: bool,
     /// Calls have no effects outside, or can do without them (`sideEffects: None` or `NoneOnDryRun`).
@@ -137,6 +139,7 @@ impl Webhook {
             conditions: Conditions::new(webhook, &Environment::match_conditions()),
             client: Backend::from_client_config(client).map_err(|error| error.to_string()),
             timeout: Duration::from_secs(seconds.unsigned_abs()),
+            version: Version::of(webhook),
             ignores_failure: fields::text(webhook, "/failurePolicy") == "Ignore",
             takes_dry_run: matches!(effects, "None" | "NoneOnDryRun"),
             reinvoked: fields::text(webhook, "/reinvocationPolicy") == "IfNeeded",

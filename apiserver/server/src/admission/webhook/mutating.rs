@@ -32,7 +32,9 @@ impl Plugin for MutatingWebhook {
         for (index, webhook) in review.call.server.webhooks.mutating.load().iter().enumerate() {
             let seen = webhook.matcher.matches(review, object.as_deref()).await?;
             let Some(kind) = seen else { continue };
-            if !review.is_wanted_again(&webhook.name, webhook.reinvoked, object.as_deref()) {
+            // Names of webhooks are unique only within a configuration.
+            let id = format!("{}/{}", webhook.configuration, webhook.name);
+            if !review.is_wanted_again(&id, webhook.reinvoked, object.as_deref()) {
                 continue;
             }
             if !webhook.applies(review, &kind, object.as_deref()).await? {
@@ -42,7 +44,7 @@ impl Plugin for MutatingWebhook {
             let changed = invoke(webhook, review, &kind, object.as_deref_mut(), &place).await;
             annotate(webhook, "mutation", &place, &json!({"mutated": matches!(changed, Ok(true))}));
             let changed = changed?;
-            review.was_invoked(&webhook.name, changed, object.as_deref());
+            review.was_invoked(&id, changed, object.as_deref());
         }
         Ok(())
     }

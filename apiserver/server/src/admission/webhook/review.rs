@@ -10,8 +10,34 @@ use crate::conversion;
 use crate::fields;
 use crate::kind::Kind;
 
-/// Version that is sent.
-pub(crate) const API_VERSION: &str = "admission.k8s.io/v1";
+/// Version of AdmissionReview.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Version {
+    V1,
+    V1Beta1,
+}
+
+impl Version {
+    /// Chooses the first known one of a webhook's `admissionReviewVersions`.
+    pub(super) fn of(webhook: &Value) -> Self {
+        let known = |name| match name {
+            "v1" => Some(Self::V1),
+            "v1beta1" => Some(Self::V1Beta1),
+            _ => None,
+        };
+        fields::texts(webhook, "/admissionReviewVersions")
+            .into_iter()
+            .find_map(known)
+            .unwrap_or(Self::V1)
+    }
+
+    pub(super) const fn api_version(self) -> &'static str {
+        match self {
+            Self::V1 => "admission.k8s.io/v1",
+            Self::V1Beta1 => "admission.k8s.io/v1beta1",
+        }
+    }
+}
 
 /// Verdict of a webhook.
 #[derive(Debug, Default, PartialEq)]
@@ -25,7 +51,7 @@ pub(crate) struct Verdict {
     pub audit_annotations: Vec<(String, String)>,
 }
 
-/// Builds a review for a webhook that sees the write as `kind`.
+/// Builds the request of a review for a webhook that sees the write as `kind`.
 pub(crate) async fn request(
     review: &Review<'_>,
     kind: &Kind,
@@ -65,7 +91,7 @@ pub(crate) async fn request(
     set("oldObject", seen(call, kind, review.old).await?);
     set("dryRun", review.dry_run.into());
     set("options", options(review));
-    Ok(json!({"kind": "AdmissionReview", "apiVersion": API_VERSION, "request": request}))
+    Ok(request.into())
 }
 
 /// An object in the version that the webhook sees.
@@ -81,15 +107,13 @@ async fn seen(
     conversion::object_to(kind, object.clone()).await
 }
 
-/// Options of the request, as the API's own type.
+/// Options of the request, as the API's own type. A patch is a creation or an update.
 fn options(review: &Review<'_>) -> Value {
     let kind = match review.operation {
         Operation::Create => "CreateOptions",
-        Operation::Update if review.call.info.verb == crate::request_info::Verb::Patch => {
-            "PatchOptions"
-        }
+
         Operation::Update => "UpdateOptions",
-        Operation::Delete => "DeleteOptions",
+        Operation::Delete => return delete_options(review),
         Operation::Connect => return Value::Null,
     };
     let mut options = json!({"kind": kind, "apiVersion": "meta.k8s.io/v1"});
@@ -102,19 +126,24 @@ fn options(review: &Review<'_>) -> Value {
     if review.dry_run {
         options["dryRun"] = json!(["All"]);
     }
-    if query.flag("force") {
-        options["force"] = true.into();
-    }
     options
 }
 
+fn delete_options(review: &Review<'_>) -> Value {
+    // The body of an eviction is no DeleteOptions.
+    let mut options = crate::rest::delete::read_options(review.call).unwrap_or_default();
+    options.dry_run = Vec::from_iter(review.dry_run.then(|| "All".to_owned()));
+    options.to_value()
+}
+
 /// Reads the review that came back. Both v1 and v1beta1 are understood; v1 must repeat version, kind and uid.
-pub(crate) fn response(body: &[u8], uid: &str) -> Result<Verdict, String> {
+pub(crate) fn response(body: &[u8], uid: &str, version: Version) -> Result<Verdict, String> {
     let review: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let (api_version, kind) =
         (fields::text(&review, "/apiVersion"), fields::text(&review, "/kind"));
-    if (api_version, kind) != (API_VERSION, "AdmissionReview") {
-        let wanted = format!("{API_VERSION}, Kind=AdmissionReview");
+    let is_strict = version == Version::V1;
+    if is_strict && (api_version, kind) != (version.api_version(), "AdmissionReview") {
+        let wanted = format!("{}, Kind=AdmissionReview", version.api_version());
         return Err(format!(
             "expected webhook response of {wanted}, got {api_version}, Kind={kind}"
         ));
@@ -123,11 +152,15 @@ pub(crate) fn response(body: &[u8], uid: &str) -> Result<Verdict, String> {
         return Err("webhook response was absent".to_owned());
     };
     let given = fields::text(response, "/uid");
-    if given != uid {
+    if is_strict && given != uid {
         return Err(format!("expected response.uid={uid:?}, got {given:?}"));
     }
     let patch = fields::text(response, "/patch");
-    let patch_type = fields::text(response, "/patchType");
+    let patch_type = match version {
+        Version::V1 => fields::text(response, "/patchType"),
+        Version::V1Beta1 if patch.is_empty() => "",
+        Version::V1Beta1 => "JSONPatch",
+    };
     let patch = match (patch.is_empty(), patch_type) {
         (true, "") => None,
         (true, _) => {
@@ -183,12 +216,12 @@ mod tests {
     #[test]
     fn a_verdict_must_answer_the_question() {
         let review = |response: Value| {
-            json!({"apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response})
+            json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
                 .to_string()
         };
         let read = |response| response_of(&review(response));
         fn response_of(text: &str) -> Result<Verdict, String> {
-            response(text.as_bytes(), "u")
+            response(text.as_bytes(), "u", Version::V1)
         }
         let allowed = read(json!({"uid": "u", "allowed": true, "warnings": ["w"]})).expect("fine");
         assert!(allowed.allowed && allowed.warnings == ["w"]);

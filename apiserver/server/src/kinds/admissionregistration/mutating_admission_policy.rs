@@ -1,11 +1,5 @@
 //! Write rules of MutatingAdmissionPolicies.
 
-use api::patch::ResetFields;
+use crate::strategy::Strategy;
 
-use crate::strategy::{Plain, Rules, Strategy};
-
-pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
-    status_reset_fields: ResetFields::AllButStatus,
-    unconditional_update: false,
-    ..Rules::SPEC
-});
+pub(crate) const STRATEGY: &dyn Strategy = &super::parameters::Policy;

@@ -1,11 +1,6 @@
 //! Write rules of ValidatingAdmissionPolicyBindings.
 
-use api::patch::ResetFields;
+use crate::strategy::Strategy;
 
-use crate::strategy::{Plain, Rules, Strategy};
-
-pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
-    status_reset_fields: ResetFields::AllButStatus,
-    unconditional_update: false,
-    ..Rules::SPEC
-});
+pub(crate) const STRATEGY: &dyn Strategy =
+    &super::parameters::Binding("validatingadmissionpolicies");

@@ -1,7 +1,6 @@
 //! CustomResourceDefinitions: a finalizer keeps deleted ones until their custom resources are deleted
 //! ([`crate::custom`]).
 
-use api::patch::ResetFields;
 use api::schema::definition;
 use api::schema::names::{self, Deletion};
 use api::status::FieldError;
@@ -20,7 +19,7 @@ impl Strategy for CustomResourceDefinition {
     fn rules(&self) -> Rules {
         Rules {
             unconditional_update: false,
-            status_reset_fields: ResetFields::AllButStatus,
+            storage_precondition_errors: Some("precondition"),
             ..Rules::SPEC
         }
     }

@@ -1,8 +1,7 @@
-//! Deployments: the generation also counts changes of annotations, status writes keep the labels, and the selector is
-//! immutable.
+//! Deployments: the generation also counts changes of annotations, and status writes keep the labels.
 
 use api::patch::ResetFields;
-use api::status::FieldError;
+
 use serde_json::Value;
 
 use crate::fields;
@@ -28,15 +27,5 @@ impl Strategy for Deployment {
         if *ctx.subresource == Subresource::Status {
             fields::copy(object, old, "/metadata/labels");
         }
-    }
-
-    fn validate(&self, _ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let changed = old
-            .is_some_and(|old| object.pointer("/spec/selector") != old.pointer("/spec/selector"));
-        if !changed {
-            return Vec::new();
-        }
-        let value = object.pointer("/spec/selector").cloned().unwrap_or_default();
-        vec![FieldError::invalid("spec.selector", value, "field is immutable")]
     }
 }

@@ -38,6 +38,15 @@ impl Strategy for Job {
         )
     }
 
+    /// A Job without labels has those of its template.
+    fn complete(&self, object: &mut Value) {
+        let labels = fields::get(object, "/spec/template/metadata/labels");
+        if fields::is_empty(object, "/metadata/labels") && !labels.is_null() {
+            let labels = labels.clone();
+            fields::set(object, "/metadata/labels", labels);
+        }
+    }
+
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {
         if fields::flag(object, "/spec/manualSelector") {
             return;

@@ -20,7 +20,11 @@ impl Strategy for SigningRequest {
 
     /// The spec is immutable, and only subresources write the status.
     fn reset_fields(&self, subresource: &Subresource, _has_status: bool) -> ResetFields {
-        if subresource.is_none() { ResetFields::SpecAndStatus } else { ResetFields::Spec }
+        match subresource {
+            Subresource::Status => ResetFields::Paths(&[&["spec"], &["status", "conditions"]]),
+            Subresource::Approval => ResetFields::Paths(&[&["spec"], &["status", "certificate"]]),
+            _ => ResetFields::SpecAndStatus,
+        }
     }
 
     fn prepare_create(&self, ctx: &Ctx<'_>, object: &mut Value) {
@@ -52,6 +56,7 @@ impl Strategy for SigningRequest {
         match ctx.subresource {
             Subresource::Status => {
                 fields::copy(object, old, "/spec");
+                keep_decisions(object, old);
                 let now = api::meta::now_rfc3339();
                 stamp(object, old, &now);
             }
@@ -106,6 +111,18 @@ fn stamp(object: &mut Value, old: &Value, now: &str) {
             let time = same.map(|old| fields::text(old, "/lastTransitionTime").to_owned());
             let time = time.filter(|time| !time.is_empty()).unwrap_or_else(|| now.to_owned());
             fields::set(condition, "/lastTransitionTime", time);
+        }
+    }
+}
+
+/// Restores the decisions that a write to `status` has changed.
+fn keep_decisions(object: &mut Value, old: &Value) {
+    for condition in fields::list_mut(object, "/status/conditions") {
+        let mut before = fields::list(old, "/status/conditions").iter();
+        if matches!(fields::text(condition, "type"), "Approved" | "Denied")
+            && let Some(before) = before.find(|one| one["type"] == condition["type"])
+        {
+            condition.clone_from(before);
         }
     }
 }

@@ -6,13 +6,13 @@ use serde_json::{Map, Value};
 use crate::fields;
 use crate::strategy::{FieldSelectorError, Plain, Rules, Strategy};
 
-pub(crate) const STRATEGY: &dyn Strategy =
-    &Plain(Rules { field_selector_error: FieldSelectorError::NotSupported, ..RULES });
+pub(crate) const STRATEGY: &dyn Strategy = &Plain(RULES);
 
 /// Rules in both groups.
 pub(crate) const RULES: Rules = Rules {
     create_on_update: true,
     ttl: Some(3600),
+    field_selector_error: FieldSelectorError::NotSupported,
     convert: Some(convert),
     field_value,
     ..Rules::DEFAULT

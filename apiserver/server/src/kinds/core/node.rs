@@ -1,4 +1,4 @@
-//! Nodes: new ones keep their status, and `podCIDR` and `providerID` can't be removed.
+//! Nodes: new ones keep their status.
 
 use serde_json::Value;
 
@@ -28,15 +28,6 @@ impl Strategy for Node {
     }
 
     fn prepare_update(&self, _ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
-        if !fields::text(old, "/spec/podCIDR").is_empty()
-            && fields::text(object, "/spec/podCIDR").is_empty()
-        {
-            fields::copy(object, old, "/spec/podCIDR");
-            fields::copy(object, old, "/spec/podCIDRs");
-        }
-        if fields::text(object, "/spec/providerID").is_empty() {
-            fields::copy(object, old, "/spec/providerID");
-        }
         if !fields::has(old, "/spec/configSource") {
             fields::remove(object, "/spec/configSource");
         }

@@ -4,13 +4,17 @@ use serde_json::{Value, json};
 
 use crate::fields;
 use crate::request_info::Subresource;
-use crate::strategy::{Ctx, Strategy};
+use crate::strategy::{Ctx, Rules, Strategy};
 
 pub(crate) const STRATEGY: &dyn Strategy = &PersistentVolume;
 
 struct PersistentVolume;
 
 impl Strategy for PersistentVolume {
+    fn rules(&self) -> Rules {
+        Rules { returns_deleted: true, ..Rules::DEFAULT }
+    }
+
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {
         let status =
             json!({"phase": "Pending", "lastPhaseTransitionTime": api::meta::now_rfc3339()});

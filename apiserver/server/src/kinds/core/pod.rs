@@ -34,6 +34,15 @@ impl Strategy for Pod {
             returns_deleted: true,
             field_selector_error: FieldSelectorError::NotSupported,
             pod_spec: "/spec",
+            disabled_fields: &[
+                "/status/volumeHealth",
+                "/status/nodeAllocatableResourceClaimStatuses",
+            ],
+            status_reset_fields: api::patch::ResetFields::Paths(&[
+                &["spec"],
+                &["metadata", "deletionTimestamp"],
+                &["metadata", "ownerReferences"],
+            ]),
             field_value,
             ..Rules::DEFAULT
         }
@@ -62,6 +71,17 @@ impl Strategy for Pod {
                     fields::copy(object, old, "/status/qosClass");
                 }
                 fields::copy(object, old, "/metadata/deletionTimestamp");
+                fields::copy(object, old, "/metadata/ownerReferences");
+                // Older clients don't know these fields.
+                for path in [
+                    "/status/resourceClaimStatuses",
+                    "/status/extendedResourceClaimStatus",
+                    "/status/observedGeneration",
+                ] {
+                    if !fields::has(object, path) {
+                        fields::copy(object, old, path);
+                    }
+                }
                 if fields::has(old, "/metadata/deletionGracePeriodSeconds") {
                     fields::copy(object, old, "/metadata/deletionGracePeriodSeconds");
                 }
@@ -75,6 +95,9 @@ impl Strategy for Pod {
                 }
             }
             Subresource::Resize => resize::restore_others(object, old),
+            _ if !fields::has(object, "/spec/resources") => {
+                fields::copy(object, old, "/spec/resources")
+            }
             _ => {}
         }
     }

@@ -2,13 +2,13 @@
 //! none can leak or have two owners.
 
 mod addresses;
+mod families;
 pub(crate) use self::addresses::first_address;
 mod ports;
 
 use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use std::net::IpAddr;
 
 use crate::fields;
 use crate::request_info::Subresource;
@@ -31,13 +31,51 @@ impl Strategy for Service {
         }
     }
 
-    fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {
+    fn prepare_create(&self, ctx: &Ctx<'_>, object: &mut Value) {
         fields::set(object, "/status", json!({"loadBalancer": {}}));
+        mirror_cluster_ip(object);
+        families::set_defaults(ctx, object, &Value::Null);
+    }
+
+    fn complete(&self, object: &mut Value) {
         if kind(object) == "ExternalName" {
             fields::remove(object, "/spec/internalTrafficPolicy");
         }
-        mirror_cluster_ip(object);
-        set_families(object);
+    }
+
+    /// Errors of allocation hide all others.
+    fn validate_in_cluster<'a>(
+        &'a self,
+        ctx: &'a Ctx<'a>,
+        object: &'a Value,
+        old: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
+        Box::pin(async move {
+            if old.is_some_and(|old| old["spec"] == object["spec"]) {
+                return Ok(Vec::new());
+            }
+            let mut errors = api::validation::object_first(ctx.gvk(), object);
+            if errors.is_empty() {
+                let tolerated =
+                    old.map(|old| families::validate(ctx, old, old)).unwrap_or_default();
+                errors = families::validate(ctx, object, old.unwrap_or(&Value::Null));
+                errors.retain(|error| !tolerated.contains(error));
+            }
+            if !errors.is_empty() {
+                return Err(Status::invalid(
+                    "",
+                    "Service",
+                    fields::text(object, "/metadata/name"),
+                    errors,
+                ));
+            }
+            let (mut trial, mut txn) = (object.clone(), crate::storage::Txn::default());
+            if old.is_none_or(|old| kind(old) == "ExternalName") {
+                addresses::allocate(ctx, &mut trial, old, &mut txn).await?;
+            }
+            ports::allocate(ctx, &mut trial, old, &mut txn).await?;
+            Ok(Vec::new())
+        })
     }
 
     fn prepare_update(&self, ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
@@ -46,14 +84,14 @@ impl Strategy for Service {
         }
         if kind(object) != "ExternalName" && kind(old) != "ExternalName" {
             keep_addresses(object, old);
-            follow_cluster_ip(object, old);
         }
+        follow_cluster_ip(object, old);
         ports::restore_health_port(object, old);
         if takes_ports(object) && takes_ports(old) {
             ports::restore(object, old);
         }
         mirror_cluster_ip(object);
-        set_families(object);
+        families::set_defaults(ctx, object, old);
         if kind(object) != kind(old) {
             drop_by_type(object, old);
         }
@@ -64,17 +102,28 @@ impl Strategy for Service {
         field_warnings(object)
     }
 
-    fn validate(&self, ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let mut errors = check_families(ctx, object, old);
+    fn validate(&self, _ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let mut errors = Vec::new();
         let Some(old) = old else { return errors };
         let (new_ip, old_ip) = (cluster_ip(object), cluster_ip(old));
         let both = kind(object) != "ExternalName" && kind(old) != "ExternalName";
-        let is_valid = new_ip.parse::<IpAddr>().is_ok_and(|ip| ip == ip.to_canonical());
+
         let is_changed = !old_ip.is_empty() && new_ip != old_ip;
-        if both && is_changed && (is_valid || new_ip == HEADLESS || new_ip.is_empty()) {
+        if both && is_changed {
             let value = object.pointer("/spec/clusterIPs").cloned().unwrap_or_default();
             let text = "may not change once set";
             errors.push(FieldError::invalid("spec.clusterIPs[0]", value, text));
+        }
+        let class = fields::get(object, "/spec/loadBalancerClass");
+        if kind(object) == "LoadBalancer"
+            && kind(old) == "LoadBalancer"
+            && class != fields::get(old, "/spec/loadBalancerClass")
+        {
+            errors.push(FieldError::invalid(
+                "spec.loadBalancerClass",
+                class.clone(),
+                "may not change once set",
+            ));
         }
         errors
     }
@@ -100,33 +149,6 @@ impl Strategy for Service {
             }
         })
     }
-}
-
-/// Rejects an IP family that the cluster doesn't have, except for headless Services without a selector.
-fn check_families(ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let path = "/spec/ipFamilies";
-    let same = old.is_some_and(|old| old.pointer(path) == object.pointer(path));
-    if same
-        || kind(object) == "ExternalName"
-        || (cluster_ip(object) == HEADLESS && !selects(object))
-    {
-        return Vec::new();
-    }
-    let own = if ctx.server.config.service_cidr.addr().is_ipv4() { "IPv4" } else { "IPv6" };
-    let families = fields::texts(object, path).into_iter().enumerate();
-    let foreign =
-        families.filter(|(_, family)| *family != own && matches!(*family, "IPv4" | "IPv6"));
-    let refuse = |(at, family): (usize, &str)| {
-        let path = format!("spec.ipFamilies[{at}]");
-        FieldError::invalid(&path, family, "not configured on this cluster")
-    };
-    foreign.map(refuse).collect()
-}
-
-/// Whether the Service has a non-empty selector.
-fn selects(object: &Value) -> bool {
-    let selector = object.pointer("/spec/selector").and_then(Value::as_object);
-    selector.is_some_and(|selector| !selector.is_empty())
 }
 
 fn kind(object: &Value) -> &str {
@@ -162,11 +184,6 @@ fn keep_addresses(object: &mut Value, old: &Value) {
             fields::copy(object, old, "/spec/clusterIPs");
         }
     }
-    for path in ["/spec/ipFamilies", "/spec/ipFamilyPolicy"] {
-        if !fields::has(object, path) {
-            fields::copy(object, old, path);
-        }
-    }
 }
 
 /// Applies a change of `clusterIP` to `clusterIPs` when the update changed only the former.
@@ -186,23 +203,6 @@ fn mirror_cluster_ip(object: &mut Value) {
     }
 }
 
-/// Sets default IP families and their policy: single-stack, or dual-stack for headless Services without a selector.
-fn set_families(object: &mut Value) {
-    if kind(object) == "ExternalName" {
-        return;
-    }
-    if !fields::has(object, "/spec/ipFamilies") {
-        let both = cluster_ip(object) == HEADLESS && !selects(object);
-        let families = if both { vec!["IPv4", "IPv6"] } else { vec!["IPv4"] };
-        fields::set(object, "/spec/ipFamilies", families);
-    }
-    if !fields::has(object, "/spec/ipFamilyPolicy") {
-        let two = fields::list(object, "/spec/ipFamilies").len() > 1;
-        let policy = if two { "RequireDualStack" } else { "SingleStack" };
-        fields::set(object, "/spec/ipFamilyPolicy", policy);
-    }
-}
-
 /// Removes fields that the new type doesn't use, unless the update changed them.
 fn drop_by_type(object: &mut Value, old: &Value) {
     let same = |object: &Value, path: &str| object.pointer(path) == old.pointer(path);
@@ -214,14 +214,17 @@ fn drop_by_type(object: &mut Value, old: &Value) {
             }
         }
     }
-    if !takes_ports(object) {
+    if !ports::are_allowed(object) && ports::node_ports(object).is_subset(&ports::node_ports(old)) {
         for port in fields::list_mut(object, "/spec/ports") {
             fields::remove(port, "/nodePort");
         }
     }
     if kind(object) != "LoadBalancer" {
-        fields::remove(object, "/spec/allocateLoadBalancerNodePorts");
-        fields::remove(object, "/spec/loadBalancerClass");
+        for path in ["/spec/allocateLoadBalancerNodePorts", "/spec/loadBalancerClass"] {
+            if same(object, path) {
+                fields::remove(object, path);
+            }
+        }
         fields::set(object, "/status/loadBalancer", json!({}));
     }
 }
@@ -234,9 +237,6 @@ fn drop_unused(object: &mut Value, old: &Value) {
         "ClusterIP" => !fields::list(object, "/spec/externalIPs").is_empty(),
         _ => false,
     };
-    if kind(object) == "ExternalName" {
-        fields::remove(object, "/spec/internalTrafficPolicy");
-    }
     if !external && same(object, "/spec/externalTrafficPolicy") {
         fields::remove(object, "/spec/externalTrafficPolicy");
     }

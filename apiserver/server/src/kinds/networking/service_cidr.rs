@@ -1,5 +1,8 @@
 //! Write rules of ServiceCIDRs.
 
+use api::patch::ResetFields;
+
 use crate::strategy::{Plain, Rules, Strategy};
 
-pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules::DEFAULT);
+pub(crate) const STRATEGY: &dyn Strategy =
+    &Plain(Rules { status_reset_fields: ResetFields::AllButStatus, ..Rules::DEFAULT });

@@ -1,12 +1,16 @@
 //! Write rules of ResourceClaimTemplates.
 
-use crate::strategy::{Plain, Rules, Strategy};
+use super::claim::Claim;
+use crate::strategy::{Rules, Strategy};
 
-pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
-    returns_deleted: true,
-    disabled_fields: &[
-        "/spec/spec/devices/requests/*/exactly/derivedAttributes",
-        "/spec/spec/devices/requests/*/firstAvailable/*/derivedAttributes",
-    ],
-    ..Rules::DEFAULT
-});
+pub(crate) const STRATEGY: &dyn Strategy = &Claim(
+    "/spec/spec/devices/requests",
+    Rules {
+        returns_deleted: true,
+        disabled_fields: &[
+            "/spec/spec/devices/requests/*/exactly/derivedAttributes",
+            "/spec/spec/devices/requests/*/firstAvailable/*/derivedAttributes",
+        ],
+        ..Rules::DEFAULT
+    },
+);

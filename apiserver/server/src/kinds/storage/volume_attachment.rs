@@ -1,6 +1,12 @@
 //! Write rules of VolumeAttachments.
 
+use api::patch::ResetFields;
+
 use crate::strategy::{Plain, Rules, Strategy};
 
-pub(crate) const STRATEGY: &dyn Strategy =
-    &Plain(Rules { unconditional_update: false, returns_deleted: true, ..Rules::DEFAULT });
+pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
+    unconditional_update: false,
+    returns_deleted: true,
+    status_reset_fields: ResetFields::AllButStatus,
+    ..Rules::DEFAULT
+});

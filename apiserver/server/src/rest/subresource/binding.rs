@@ -33,8 +33,10 @@ pub(super) async fn binding(call: &Call) -> Result<Answer, Status> {
 
 /// POST `bindings`, with the Pod's name in the body.
 pub async fn bindings(call: &Call) -> Result<Answer, Status> {
-    let (binding, options) = decode(call)?;
+    let (mut binding, options) = decode(call)?;
+    before::drop_system_metadata(&mut binding);
     let name = fields::text(&binding, "/metadata/name").to_owned();
+    check_target(&binding)?;
     if name.is_empty() {
         return Err(Status::bad_request("Name parameter required."));
     }
@@ -50,6 +52,7 @@ pub async fn bindings(call: &Call) -> Result<Answer, Status> {
 }
 
 fn decode(call: &Call) -> Result<(Value, WriteOptions), Status> {
+    input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let ty = registry().kind(GVK.group, GVK.version, GVK.kind);
     let ty = ty.ok_or_else(|| Status::internal("no type for Binding"))?;
@@ -76,7 +79,9 @@ async fn bind(
         let item = call.server.storage.get_for_update(&key, attempt > 0).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let old = call.decode(&item).await?;
-        check_precondition(call, &binding, &old)?;
+        for field in ["uid", "resourceVersion"] {
+            check_precondition(call, &binding, &old, field, options.dry_run)?;
+        }
         check_pod(&old)?;
         let mut new = bound(&old, &binding, &labels);
         before::canonical(&ctx, &mut new)?;

@@ -99,7 +99,7 @@ struct Rescale {
 }
 
 impl Transform for Rescale {
-    fn apply(&self, current: &Value) -> Result<Value, Status> {
+    fn apply(&self, current: &Value, _: &crate::conversion::Versions<'_>) -> Result<Value, Status> {
         let before = match &self.paths {
             Some(paths) => paths.before_update(current)?,
             None => view(current),
@@ -177,8 +177,8 @@ impl Transform for Rescale {
         }
     }
 
-    fn replaces(&self) -> bool {
-        matches!(self.change, Change::Replace(_))
+    fn replacement(&self) -> Option<&Value> {
+        if let Change::Replace(scale) = &self.change { Some(scale) } else { None }
     }
 
     fn manager(&self) -> Option<&str> {

@@ -164,6 +164,21 @@ fn indexes(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
         let why = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
         errors.invalid(&path.child("failedIndexes"), failed.clone(), why);
     }
+    for (key, applies) in [("completedIndexes", true), ("failedIndexes", per_index)] {
+        if applies
+            && now[key] != before[key]
+            && !text(now, key).is_empty()
+            && let Some(completions) = get(new, "/spec/completions").as_i64()
+            && let Err(why) =
+                crate::shared::job_policies::count_indexes(text(now, key), completions)
+        {
+            errors.invalid(
+                &path.child(key),
+                text(now, key),
+                &format!("error parsing {key}: {why}"),
+            );
+        }
+    }
 }
 
 /// The start time is immutable unless the Job is suspended.

@@ -1,12 +1,13 @@
 //! Pod-level resources: missing requests are derived from the containers or from the limits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 
 use crate::{
-    fields::{ensure_object, entries, is_empty, list, object_mut, set_if_null, text},
+    fields::{ensure_object, entries, is_empty, list, object_mut, set_if_null},
     quantity::Quantity,
+    shared::{pod_spec::resources::total, resource_list::quantity},
 };
 
 /// Whether a resource can be set for the Pod as a whole.
@@ -24,22 +25,34 @@ pub fn pod_level_resources(pod: &mut Value) {
         return;
     }
     huge_page_limits(spec);
-    if is_empty(spec, "/resources/limits") {
-        return;
-    }
     requests(spec);
+    limits(spec);
 }
 
-/// Hugepages can't be overcommitted: a request is also a limit.
+/// Limits huge pages that only containers name to their sum.
 fn huge_page_limits(spec: &mut Value) {
-    let Some(resources) = object_mut(spec, "resources") else { return };
-    let requests = resources.get("requests").and_then(Value::as_object).cloned();
-    for (name, amount) in requests.into_iter().flatten() {
-        if name.starts_with("hugepages-")
-            && let Some(limits) = ensure_object(resources, "limits")
-        {
-            set_if_null(limits, &name, amount);
+    for (name, sum) in sums(spec, "limits") {
+        if name.starts_with("hugepages-") && spec["resources"]["requests"][&name].is_null() {
+            set_limit(spec, &name, sum);
         }
+    }
+}
+
+/// Limits requested resources for which all containers have a limit.
+fn limits(spec: &mut Value) {
+    for (name, sum) in sums(spec, "limits") {
+        let mut containers = list(spec, "containers").iter().chain(list(spec, "initContainers"));
+        let are_limited =
+            containers.all(|container| !container["resources"]["limits"][&name].is_null());
+        if are_limited && let Some(request) = quantity(&spec["resources"]["requests"][&name]) {
+            set_limit(spec, &name, request.max(sum));
+        }
+    }
+}
+
+fn set_limit(spec: &mut Value, name: &str, amount: Quantity) {
+    if let Some(limits) = ensure_object(&mut spec["resources"], "limits") {
+        set_if_null(limits, name, amount.to_string());
     }
 }
 
@@ -62,46 +75,11 @@ fn requests(spec: &mut Value) {
 
 /// Requests or limits of all containers: the sum of the regular ones, or those of an init container if they are larger.
 fn sums(spec: &Value, what: &str) -> BTreeMap<String, Quantity> {
-    let mut total = BTreeMap::new();
-    for container in list(spec, "containers") {
-        for (name, amount) in amounts(container, what) {
-            add(&mut total, name, amount);
-        }
-    }
-    let mut sidecars: BTreeMap<String, Quantity> = BTreeMap::new();
-    let mut peak: BTreeMap<String, Quantity> = BTreeMap::new();
-    for container in list(spec, "initContainers") {
-        let sidecar = text(container, "restartPolicy") == "Always";
-        let mut current = sidecars.clone();
-        for (name, amount) in amounts(container, what) {
-            add(&mut current, name.clone(), amount);
-            if sidecar {
-                add(&mut total, name.clone(), amount);
-                add(&mut sidecars, name, amount);
-            }
-        }
-        for (name, amount) in current {
-            let at = peak.entry(name).or_insert(amount);
-            *at = (*at).max(amount);
-        }
-    }
-    for (name, amount) in peak {
-        let at = total.entry(name).or_insert(amount);
-        *at = (*at).max(amount);
-    }
-    total
-}
-
-fn add(map: &mut BTreeMap<String, Quantity>, name: String, amount: Quantity) {
-    let at = map.entry(name).or_default();
-    *at = at.plus(amount);
-}
-
-fn amounts(container: &Value, what: &str) -> Vec<(String, Quantity)> {
-    let path = format!("/resources/{what}");
-    let parsed = entries(container, &path).filter_map(|(name, amount)| {
-        let amount = amount.as_str()?.parse().ok()?;
-        is_supported(name).then(|| (name.clone(), amount))
-    });
-    parsed.collect()
+    let containers = list(spec, "containers").iter().chain(list(spec, "initContainers"));
+    let names: BTreeSet<&String> = containers
+        .flat_map(|container| entries(&container["resources"], what))
+        .map(|(name, _)| name)
+        .filter(|name| is_supported(name))
+        .collect();
+    names.into_iter().filter_map(|name| Some((name.clone(), total(spec, what, name)?))).collect()
 }

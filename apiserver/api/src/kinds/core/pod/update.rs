@@ -3,22 +3,33 @@
 use serde_json::Value;
 
 use crate::{
-    fields::{get, has, integer, list, text},
-    meta,
+    fields::{integer, list, text},
     status::{Errors, Path},
 };
 
 pub(crate) fn validate_spec(new: &Value, old: &Value, errors: &mut Errors) {
     let path = Path::new("spec");
+    if ["containers", "initContainers"]
+        .iter()
+        .any(|key| list(new, key).len() != list(old, key).len())
+    {
+        return;
+    }
+    let before = errors.len();
     deadline(new, old, &path, errors);
+    if errors.len() > before && integer(new, "activeDeadlineSeconds").is_some() {
+        return;
+    }
     tolerations(new, old, &path, errors);
     gates(new, old, &path, errors);
 }
 
 fn deadline(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     let at = path.child("activeDeadlineSeconds");
-    if let Some(seconds) = integer(new, "activeDeadlineSeconds").filter(|seconds| *seconds < 0) {
-        errors.in_range(&at, seconds, 0, i64::from(i32::MAX));
+    if let Some(seconds) = integer(new, "activeDeadlineSeconds")
+        .filter(|seconds| !(0..=i64::from(i32::MAX)).contains(seconds))
+    {
+        return errors.in_range(&at, seconds, 0, i64::from(i32::MAX));
     }
     match (integer(new, "activeDeadlineSeconds"), integer(old, "activeDeadlineSeconds")) {
         (Some(new), Some(old)) if new > old => {
@@ -56,33 +67,6 @@ fn gates(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
         if !before.contains(&name) {
             let why = format!("only deletion is allowed, but found new scheduling gate '{name}'");
             errors.forbidden(&path.index(index).child("name"), &why);
-        }
-    }
-}
-
-pub(crate) fn validate_status(new: &Value, old: &Value, errors: &mut Errors) {
-    if get(new, "status") == get(old, "status") {
-        return;
-    }
-    let path = Path::new("status");
-    let (class, before) = (get(new, "/status/qosClass"), get(old, "/status/qosClass"));
-    if has(get(old, "status"), "qosClass") && class != before {
-        errors.invalid(&path.child("qosClass"), class.clone(), "field is immutable");
-    }
-    let known: Vec<&str> =
-        list(get(new, "spec"), "resourceClaims").iter().map(|c| text(c, "name")).collect();
-    let path = path.child("resourceClaimStatuses");
-    for (index, claim) in list(get(new, "status"), "resourceClaimStatuses").iter().enumerate() {
-        let path = path.index(index);
-        let name = text(claim, "name");
-        if !known.contains(&name) {
-            let why = "must match the name of an entry in `spec.resourceClaims`";
-            errors.invalid(&path.child("name"), name, why);
-        }
-        let claim_name = text(claim, "resourceClaimName");
-        if !claim_name.is_empty() {
-            let messages = meta::dns1123_subdomain(claim_name);
-            errors.invalid_each(&path.child("resourceClaimName"), claim_name, messages);
         }
     }
 }

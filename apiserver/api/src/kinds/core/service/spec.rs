@@ -46,7 +46,7 @@ pub(crate) fn by_type(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             if bare.is_empty() {
                 errors.required(&at, "");
             } else {
-                errors.invalid_each(&at, name, meta::dns1123_subdomain(bare));
+                errors.invalid_each(&at, bare, meta::dns1123_subdomain(bare));
             }
         }
         _ => {}
@@ -74,26 +74,39 @@ pub(crate) fn cluster_ips(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             Some(_) => {}
         }
     }
+    let before = errors.len();
     for (at, ip) in ips.iter().enumerate() {
         let path = under.index(at);
-        if *ip == HEADLESS {
+        if at == 0 && *ip == HEADLESS {
             if ips.len() > 1 {
                 errors.invalid(&under, shown(), "'None' must be the first and only value");
-                break;
             }
             continue;
         }
         addresses::validate_ip(ip, &path, errors);
     }
+    let are_valid = errors.len() == before;
     if ips.len() > 2 {
         let why = "may only hold up to 2 values";
         errors.invalid(&under, shown(), why);
     }
+    if !are_valid {
+        return;
+    }
     let parsed = ips.iter().filter_map(|ip| ip.parse::<std::net::IpAddr>().ok());
     let six: Vec<bool> = parsed.map(|ip| ip.is_ipv6()).collect();
-    if six.len() == 2 && six[0] == six[1] {
+    if six.len() > 1 && six.iter().all(|one| *one == six[0]) {
         let why = "may specify no more than one IP for each IP family";
         errors.invalid(&under, shown(), why);
+    }
+    for (at, (is_six, family)) in six.into_iter().zip(texts(spec, "ipFamilies")).enumerate() {
+        if family == if is_six { "IPv4" } else { "IPv6" } {
+            errors.invalid(
+                &under.index(at),
+                ips[at],
+                &format!("expected an {family} value as indicated by `ipFamilies[{at}]`"),
+            );
+        }
     }
 }
 

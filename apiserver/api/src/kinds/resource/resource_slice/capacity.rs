@@ -20,7 +20,8 @@ pub(super) fn validate(device: &Value, path: &Path<'_>, errors: &mut Errors) {
         if policy.is_null() {
             continue;
         }
-        let path = path.key(name);
+        let name = super::shortened(name);
+        let path = path.key(&name);
         let path = path.child("requestPolicy");
         if flag(device, "allowMultipleAllocations") {
             let total = amount(capacity, "value").unwrap_or_default();
@@ -118,6 +119,26 @@ fn validate_range(
         check(max > total, "max", max, format!("max is larger than capacity value: {total}"));
         check(default > max, "default", default, format!("default is more than max: {max}"));
     }
+    let amounts = [
+        ("default", Some(default)),
+        ("min", Some(min)),
+        ("max", max),
+        ("step", amount(range, "step")),
+    ];
+    let amounts = || amounts.into_iter().filter_map(|(key, value)| Some((key, value?)));
+    let fits =
+        |value: Quantity| Quantity::from_milli_value(value.milli_value(), value.format()) == value;
+    if amounts().any(|(_, value)| !value.is_exact(0)) && !amounts().all(|(_, value)| fits(value)) {
+        for (key, value) in amounts() {
+            check(
+                !fits(value),
+                key,
+                value,
+                "value cannot be represented as a milli value".to_owned(),
+            );
+        }
+        return;
+    }
     let Some(step) = amount(range, "step") else { return };
     if step.sign() <= 0 {
         check(true, "step", step, "must be greater than zero".to_owned());
@@ -127,7 +148,8 @@ fn validate_range(
     let why = format!("one step {first} is larger than capacity value: {total}");
     check(first > total, "step", step, why);
     for value in [Some(default), max].into_iter().flatten() {
-        let rest = (value.milli_value() - min.milli_value()) % step.milli_value().max(1);
+        let rest =
+            value.milli_value().saturating_sub(min.milli_value()) % step.milli_value().max(1);
         let why = format!("value is not a multiple of a given step ({step}) from ({min})");
         check(rest != 0, "step", value, why);
     }

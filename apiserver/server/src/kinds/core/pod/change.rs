@@ -41,6 +41,13 @@ pub(super) fn check(new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
             return;
         }
     }
+    // An invalid deadline ends validation.
+    let deadline = |spec| fields::integer(spec, "activeDeadlineSeconds");
+    if deadline(now)
+        .is_some_and(|seconds| seconds < 0 || seconds > deadline(before).unwrap_or(i32::MAX.into()))
+    {
+        return;
+    }
     let mut masked = now.clone();
     for path in CHECKED_SEPARATELY {
         fields::copy(&mut masked, before, path);
@@ -102,9 +109,8 @@ fn check_node_selector_terms(masked: &Value, before: &Value, errors: &mut Vec<Fi
     let ty = "io.k8s.api.core.v1.NodeSelectorTerm";
     let path = format!("spec{}", NODE_SELECTOR_TERMS.replace('/', "."));
     if now.len() != then.len() {
-        let shown: Vec<String> = now.iter().map(|term| go_text::shown(ty, term)).collect();
         let why = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        errors.push(FieldError::invalid_raw(&path, format!("[{}]", shown.join(",")), why));
+        errors.push(FieldError::invalid_raw(&path, go_text::shown_list(ty, now), why));
         return;
     }
     for (at, (now, then)) in now.iter().zip(then).enumerate() {

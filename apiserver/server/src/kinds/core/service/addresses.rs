@@ -33,13 +33,13 @@ pub(super) async fn allocate(
         let wanted: Vec<String> = wanted.into_iter().map(str::to_owned).collect();
         if wanted.is_empty() {
             let ip = find_free(ctx).await?.to_string();
-            add_ip_address(new, &ip, txn);
+            add_ip_address(ctx, new, &ip, txn);
             fields::set(new, "/spec/clusterIP", ip.as_str());
             fields::set(new, "/spec/clusterIPs", vec![ip]);
         } else {
             for ip in wanted.iter().filter(|ip| !held.contains(ip)) {
                 check_free(ctx, new, ip).await?;
-                add_ip_address(new, ip, txn);
+                add_ip_address(ctx, new, ip, txn);
             }
         }
     }
@@ -67,24 +67,32 @@ fn key(ip: &str) -> bytes::Bytes {
 }
 
 /// Adds the IPAddress object to the transaction, which fails if the address is already allocated.
-fn add_ip_address(service: &Value, ip: &str, txn: &mut Txn) {
+fn add_ip_address(ctx: &Ctx<'_>, service: &Value, ip: &str, txn: &mut Txn) {
     let family = if ip.contains(':') { "IPv6" } else { "IPv4" };
-    let object = json!({
+    let mut object = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
         "metadata": {
             "name": ip, "uid": uuid::Uuid::new_v4().to_string(),
-            "creationTimestamp": api::meta::now_rfc3339(), "generation": 1,
-            "labels": {
+            "creationTimestamp": api::meta::now_rfc3339(), "labels": {
                 "ipaddress.kubernetes.io/ip-family": family,
                 "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
             },
         },
         "spec": {"parentRef": {
-            "group": "", "resource": "services",
+            "resource": "services",
             "namespace": fields::text(service, "/metadata/namespace"),
             "name": fields::text(service, "/metadata/name"),
         }},
     });
+    if let Some(kind) = ctx.server.kinds.load().any_version("networking.k8s.io", "ipaddresses") {
+        crate::managers::record(
+            &kind,
+            &crate::request_info::Subresource::None,
+            None,
+            &mut object,
+            "kube-apiserver",
+        );
+    }
     txn.compares.push(Compare::Revision(key(ip), 0));
     txn.puts.push((key(ip), document::encode(&object), 0));
 }
@@ -118,17 +126,7 @@ async fn is_free(ctx: &Ctx<'_>, ip: &str) -> Result<bool, Status> {
 async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Status> {
     let range = ctx.server.config.service_cidr;
     let (first, count) = usable(range);
-    if ip.contains(':') && first.is_ipv4() {
-        let value = service.pointer("/spec/clusterIPs").cloned().unwrap_or_default();
-        let text = "IPv6 is not configured on this cluster";
-        let errors = vec![FieldError::invalid("spec.clusterIPs[0]", value, text)];
-        return Err(Status::invalid(
-            "",
-            "Service",
-            fields::text(service, "/metadata/name"),
-            errors,
-        ));
-    }
+
     let inside = ip.parse::<IpAddr>().is_ok_and(|ip| {
         let (at, base) = (number(ip), number(first));
         ip.is_ipv4() == first.is_ipv4() && at >= base && at - base < count

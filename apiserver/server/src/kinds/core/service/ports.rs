@@ -17,22 +17,16 @@ const RANDOM_ATTEMPTS: usize = 64;
 /// Error text for a port of another Service.
 const ALLOCATED_ERROR: &str = "provided port is already allocated";
 
-/// Restores node ports that an update omits, matched by port name or number.
+/// Restores node ports that an update omits, matched by port name.
 pub(super) fn restore(object: &mut Value, old: &Value) {
     let old_ports = fields::list(old, "/spec/ports").to_vec();
-    let same = |a: &Value, b: &Value| {
-        let key = |p: &Value| {
-            let text = |path| fields::text(p, path).to_owned();
-            (text("/protocol"), fields::integer(p, "/port"), text("/name"))
-        };
-        key(a) == key(b)
-    };
+
     let used: BTreeSet<i64> = node_ports(object);
     for port in fields::list_mut(object, "/spec/ports") {
         if fields::integer(port, "/nodePort").unwrap_or(0) != 0 {
             continue;
         }
-        let before = old_ports.iter().find(|old| same(port, old));
+        let before = old_ports.iter().find(|old| port["name"] == old["name"]);
         let number = before.and_then(|old| fields::integer(old, "/nodePort")).unwrap_or(0);
         if number != 0 && !used.contains(&number) {
             fields::set(port, "/nodePort", number);
@@ -56,13 +50,24 @@ pub(super) async fn allocate(
     txn: &mut Txn,
 ) -> Result<(), Status> {
     let held = old.map(allocated).unwrap_or_default();
-    if takes_ports(new) {
+    if are_allowed(new) {
+        let allocates = takes_ports(new);
         let (mut taken, mut named) = (BTreeSet::new(), BTreeSet::new());
         let name = fields::text(new, "/metadata/name").to_owned();
         for (at, port) in fields::list_mut(new, "/spec/ports").iter_mut().enumerate() {
             let number = fields::integer(port, "/nodePort").unwrap_or(0);
             if number != 0 {
                 if !named.insert((number, fields::text(port, "/protocol").to_owned())) {
+                    if old.is_some() {
+                        return Err(Status::new(
+                            500,
+                            "",
+                            &format!(
+                                "duplicate nodePort: {{{} {number}}}",
+                                fields::text(port, "/protocol")
+                            ),
+                        ));
+                    }
                     return Err(invalid_port(&name, at, number, ALLOCATED_ERROR));
                 }
                 if !held.contains(&number) && !taken.contains(&number) {
@@ -72,7 +77,7 @@ pub(super) async fn allocate(
             }
         }
         for port in fields::list_mut(new, "/spec/ports") {
-            if fields::integer(port, "/nodePort").unwrap_or(0) == 0 {
+            if fields::integer(port, "/nodePort").unwrap_or(0) == 0 && allocates {
                 let number = find_free(ctx, &taken).await?;
                 taken.insert(number);
                 fields::set(port, "/nodePort", number);
@@ -116,7 +121,7 @@ fn needs_health_port(object: &Value) -> bool {
 }
 
 /// Non-zero node ports in an object.
-fn node_ports(object: &Value) -> BTreeSet<i64> {
+pub(super) fn node_ports(object: &Value) -> BTreeSet<i64> {
     let ports = fields::list(object, "/spec/ports").iter();
     let health = fields::integer(object, "/spec/healthCheckNodePort");
     let numbers = ports.filter_map(|port| fields::integer(port, "/nodePort"));
@@ -125,8 +130,7 @@ fn node_ports(object: &Value) -> BTreeSet<i64> {
 
 /// Node ports allocated to a Service.
 fn allocated(object: &Value) -> BTreeSet<i64> {
-    let balanced = fields::text(object, "/spec/type") == "LoadBalancer";
-    if takes_ports(object) || balanced { node_ports(object) } else { BTreeSet::new() }
+    if are_allowed(object) { node_ports(object) } else { BTreeSet::new() }
 }
 
 fn key(number: i64) -> Bytes {
@@ -171,4 +175,9 @@ async fn find_free(ctx: &Ctx<'_>, taken: &BTreeSet<i64>) -> Result<i64, Status> 
         }
     }
     Err(Status::internal("failed to allocate a nodePort: range is full"))
+}
+
+/// Whether the type of a Service allows node ports.
+pub(super) fn are_allowed(object: &Value) -> bool {
+    matches!(super::kind(object), "NodePort" | "LoadBalancer")
 }
