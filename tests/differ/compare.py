@@ -1,6 +1,12 @@
 """Comparison of two responses: what must differ is replaced, and each difference gets the name of its kind of fault."""
+import functools
 import json
 import re
+from collections.abc import Iterator
+from typing import Any
+
+from facts import Object
+from servers import Response
 
 UUID = re.compile(r'\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b')
 # Samples have times before 2025: only times of this run are replaced.
@@ -8,24 +14,29 @@ TIME = re.compile(r'\b20(2[5-9]|[3-9]\d)-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z')
 # The default range of cluster IPs, and that of the ServiceCIDR among the samples.
 ADDRESS = re.compile(r'\b10\.(96|231)\.\d+\.\d+\b')
 VOLUME = re.compile(r'kube-api-access-[a-z0-9]{5}\b')
-VERSION = re.compile(r'((?:resource ?[vV]ersion|ResourceVersion)[^0-9a-zA-Z]{1,8}|current: )\d+')
+VERSION = re.compile(r'((?:resource ?[vV]ersion|ResourceVersion)[^0-9a-zA-Z]{1,8}|ResourceVersion in (?:object meta: |record \()|current: )\d+')
 AGE = re.compile(r'^(\d+(ms|[smhdy]))+$')
 POD_SPEC = re.compile(r'^(spec\.jobTemplate\.spec\.template|spec\.template|template)\.')
 
 
-def text(value):
+@functools.lru_cache(maxsize=1 << 16)
+def text(value: str) -> str:
     value = VERSION.sub(r'\1<rv>', TIME.sub('<time>', UUID.sub('<uid>', value)))
     return VOLUME.sub('kube-api-access-<random>', ADDRESS.sub('<address>', value))
 
 
-def normalise(value, key=''):
+def normalise(value: Any, key: str = '') -> Any:
     """Replaces uids, revisions, times of this run, and addresses and ports from pools."""
     if isinstance(value, dict):
         return {text(k): normalise(v, k) for k, v in value.items()}
     if isinstance(value, list):
         if key == 'managedFields' and all(isinstance(entry, dict) for entry in value):
             value = sorted(value, key=lambda entry: [str(entry.get(k)) for k in ('manager', 'operation', 'subresource', 'apiVersion')])
-        return [normalise(v, key) for v in value]
+        items = [normalise(v, key) for v in value]
+        if key in ('items', 'rows') and 'ipallocator.k8s.io' in str(items):
+            # IPAddresses are in the order of their random names.
+            items.sort(key=lambda item: json.dumps(item, sort_keys=True))
+        return items
     if key in ('nodePort', 'healthCheckNodePort') and isinstance(value, int) and value:
         return '<port>'
     if isinstance(value, str):
@@ -39,23 +50,24 @@ def normalise(value, key=''):
     return value
 
 
-def sort_quoted(cause):
+def sort_quoted(cause: Object) -> None:
     """Sorts the fields of the document that an error about a patch quotes."""
     match = re.match(r'(Invalid value: )("(?:[^"\\]|\\.)*")(.*)', cause.get('message', ''), flags=re.S)
     if cause.get('field') == 'patch' and match:
         try:
-            quoted = json.dumps(json.loads(json.loads(match[2])), sort_keys=True)
+            quoted = json.dumps(normalise(json.loads(json.loads(match[2]))), sort_keys=True)
         except ValueError:
             return
         cause['message'] = f'{match[1]}{quoted}{match[3]}'
 
 
-def normal(response):
+def normal(response: Response) -> Response:
     """Normal form of a response. Causes are sorted: kube-apiserver finds some by walking through maps."""
     body = normalise(response['body'])
     if isinstance(body, str):
-        # YAML: the order of managed fields depends on their times.
-        body = '\n'.join(sorted(body.split('\n')))
+        # YAML: the order of managed fields depends on their times, and the quotes around a uid on its digits.
+        body = body.replace('"<uid>"', '<uid>')
+        body = '\n'.join(sorted(re.sub(r'([nN]odePort: )\d+', r'\1<port>', body).split('\n')))
     if isinstance(body, dict) and body.get('kind') == 'SelfSubjectRulesReview' and isinstance(body.get('status'), dict):
         for rules in body['status'].values():
             if isinstance(rules, list):
@@ -66,34 +78,38 @@ def normal(response):
         sort_quoted(cause)
     if found and len(found) == 1 and found[0].get('field') == 'patch':
         body['message'] = '<cause>'
-    if found and len(found) > 1:
-        found.sort(key=lambda cause: json.dumps(cause, sort_keys=True))
+    if found and any(cause != found[0] for cause in found):
         body['message'] = re.sub(r'\[.*\]', '[<causes>]', body.get('message', ''), flags=re.S)
-    return {'status': response['status'], 'headers': headers, 'body': body}
+    return sort_causes({'status': response['status'], 'headers': headers, 'body': body})
 
 
-def causes(body):
+def sort_causes(response: Response) -> Response:
+    (causes(response['body']) or []).sort(key=lambda cause: json.dumps(cause, sort_keys=True))
+    return response
+
+
+def causes(body: Any) -> list[Object] | None:
     """The list of causes of a Status."""
     if isinstance(body, dict) and body.get('kind') == 'Status' and isinstance(body.get('details'), dict):
         return body['details'].get('causes')
     return None
 
 
-def pattern(message):
+def pattern(message: Any) -> str:
     """A message without its values, so that one rule has one pattern."""
     message = re.sub(r'"(?:[^"\\]|\\.)*"', '"…"', str(message))
     message = re.sub(r'\[[^]]*\]', '[…]', message)
     return re.sub(r'-?\d+(\.\d+)?', '0', message)[:200]
 
 
-def field_pattern(field, kind=''):
+def field_pattern(field: Any, kind: str = '') -> str:
     """A field's path without indexes, relative to the Pod template that holds it."""
     field = re.sub(r'\[[^]]*\]', '[]', str(field))
     inside = POD_SPEC.sub('', field)
     return f'<pod>.{inside}' if inside != field or kind == 'pods' else field
 
 
-def differences(real, ours, path=''):
+def differences(real: Any, ours: Any, path: str = '') -> Iterator[tuple[str, str]]:
     """Paths at which two values differ."""
     if isinstance(real, dict) and isinstance(ours, dict):
         for key in sorted({*real, *ours}):
@@ -113,11 +129,11 @@ def differences(real, ours, path=''):
         yield path, f'{short(ours)} instead of {short(real)}'
 
 
-def short(value):
+def short(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False)[:160]
 
 
-def faults(real, ours, resource):
+def faults(real: Response, ours: Response, resource: str) -> dict[str, str]:
     """Kinds of faults in our response, each with an example. Both responses are in normal form."""
     if real == ours:
         return {}
@@ -125,7 +141,7 @@ def faults(real, ours, resource):
     kind = resource.rpartition('/')[2]
     ours_causes, real_causes = causes(ours['body']) or [], causes(real['body']) or []
 
-    def named(cause):
+    def named(cause: Object) -> str:
         return f"{field_pattern(cause.get('field'), kind)}: {pattern(cause.get('message'))}"
 
     for cause in real_causes:
@@ -155,16 +171,16 @@ def faults(real, ours, resource):
     return found or {'other': short(real)}
 
 
-def kind_of(response):
+def kind_of(response: Response) -> str | None:
     return response['body'].get('kind') if isinstance(response['body'], dict) else None
 
 
-def message(response):
+def message(response: Response) -> str:
     body = response['body']
     return str(body.get('message') if isinstance(body, dict) and body.get('kind') == 'Status' else short(body))[:500]
 
 
-def summary(response):
+def summary(response: Response) -> str:
     if kind_of(response) != 'Status':
         return 'object'
     found = causes(response['body'])

@@ -1,14 +1,118 @@
-"""Differences that are wanted, each with its reason."""
+"""Differences that are wanted, each with its reason.
+
+Most are a rewrite of both responses that removes just that difference, so that everything else is still compared.
+"""
+import collections
 import re
+from collections.abc import Callable
+from typing import Any
 
-# Patterns of the fault, of its example, and of the resource's path; the reason.
-EXPECTED = [
-    (r'warning .*has no effect in this cluster', '', '', 'only we warn about fields without effect'),
-    (r'columnDefinitions\[\]\.description', '', '', "upstream's descriptions are not copied"),
-    (r'^body (items\[\]\.|rows\[\]\.object\.)?(status|metadata\.managedFields)', '', 'flowschemas|apiservices|servicecidrs|/namespaces$', 'controllers of kube-apiserver write the status'),
-    (r'^\d+ .* INSTEAD OF \d+', 'StorageError: invalid object', '', 'the key of the object in etcd is internal'),
-]
+import compare
+from generator import Request
+from servers import NO_RESPONSE, Response
+
+ZERO_TIME = '"0001-01-01T00:00:00Z"'
 
 
-def is_expected(fault, example, request):
-    return any(re.search(kind, fault) and re.search(text, example) and re.search(resource, request.resource) for kind, text, resource, _ in EXPECTED)
+def strings(value: Any, change: Callable[[str], str]) -> Any:
+    """Changes all strings in a value."""
+    if isinstance(value, dict):
+        return {key: strings(inner, change) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [strings(inner, change) for inner in value]
+    return change(value) if isinstance(value, str) else value
+
+
+def no_effect(_: Request, response: Response) -> Response:
+    """only we warn about kinds and fields without effect"""
+    headers = {name: [value for value in values if 'has no effect in this cluster' not in value] for name, values in response['headers'].items()}
+    return {**response, 'headers': {name: values for name, values in headers.items() if values}}
+
+
+def column_descriptions(_: Request, response: Response) -> Response:
+    """upstream's descriptions of columns are not copied"""
+    if compare.kind_of(response) != 'Table':
+        return response
+    columns = [{**column, 'description': ''} for column in response['body'].get('columnDefinitions') or []]
+    return {**response, 'body': {**response['body'], 'columnDefinitions': columns}}
+
+
+def quantities(request: Request, response: Response) -> Response:
+    """quantities are always returned in canonical form; upstream returns +1 and 1E3 as they were written"""
+    for written, canonical in (('+1', '1'), ('1E3', '1e3')):
+        if f'"{written}"' in (request.text() or ''):
+            pattern = re.compile(rf'(?<![^\s"(]){re.escape(written)}(?!\w)')
+            response = strings(response, lambda text: pattern.sub(canonical, text))
+    return response
+
+
+def empty_collections(request: Request, response: Response) -> Response:
+    """errors quote objects as they are stored, where an empty list or map is null; upstream's quote both forms"""
+    def as_stored(text: str) -> str:
+        text, _, hunks = re.sub(r'(": ?|value: )(\[\]|\{\})', r'\1null', text).partition('\n@@')
+        added, removed = (collections.Counter(line[1:] for line in hunks.split('\n') if line.startswith(sign)) for sign in '+-')
+        return text + ''.join(f'\n{sign}{line}' for sign, lines in (('+', added - removed), ('-', removed - added)) for line in sorted(lines.elements()))
+
+    has_empty = re.search(r'\[\]|\{\}|null|"remove"', request.text() or '')
+    return strings(response, as_stored) if has_empty and response['status'] == 422 else response
+
+
+def repeated_causes(request: Request, response: Response) -> Response:
+    """an error in the metadata of an APIService or a definition is reported once; upstream repeats it up to four times"""
+    causes = compare.causes(response['body'])
+    if not causes or not request.resource.endswith(('/apiservices', '/customresourcedefinitions')):
+        return response
+    once = [cause for at, cause in enumerate(causes) if cause not in causes[:at] or not cause['field'].startswith('metadata.')]
+    return {**response, 'body': {**response['body'], 'details': {**response['body']['details'], 'causes': once}}}
+
+
+def no_response(_: Request, real: Response, ours: Response) -> bool:
+    """kube-apiserver closes the connection without a response, also at a second attempt"""
+    return real['status'] == NO_RESPONSE and ours['status'] != NO_RESPONSE
+
+
+def overflow(request: Request, _: Response, ours: Response) -> bool:
+    """a number that is too large for its field is rejected; in strategic merge patches and apply, upstream drops its high bits"""
+    is_converted = re.search('strategic|apply', request.headers.get('Content-Type', ''))
+    return bool(is_converted and ours['status'] >= 400 and re.search(r'cannot unmarshal number -?\d{10,} into Go struct field \S+ of type int', str(ours['body'])))
+
+
+def large_quantity(request: Request, real: Response, ours: Response) -> bool:
+    """a quantity of more than 2^63 thousandths can be an integer; upstream's check overflows"""
+    found = compare.faults(real, ours, request.resource)
+    return all(re.search(r'^missing .*"(9{19}|1E)\\".*must be an integer', f'{fault} {example}') for fault, example in found.items())
+
+
+def node_port_range(_: Request, real: Response, ours: Response) -> bool:
+    """a dry run rejects a node port outside the range, as the real write does; upstream's dry run doesn't check it"""
+    text = 'provided port is not in the valid range'
+    return text in str(ours['body']) and text not in str(real['body'])
+
+
+def zero_time(request: Request, real: Response, ours: Response) -> bool:
+    """the time 0001-01-01T00:00:00Z is no time at once; upstream treats it so only after it has stored the object"""
+    names = re.findall(rf'"(?:[\w/]*/)?(?:deprecated)?(\w+)"(?:,"value")?: ?{ZERO_TIME}', request.text() or '')
+    found = compare.faults(real, ours, request.resource)
+    return all(any(name.lower() in f'{fault} {example}'.lower() for name in names) for fault, example in found.items())
+
+
+REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes]
+OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time]
+
+
+def unexplained(request: Request, real: Response, ours: Response) -> tuple[dict[str, str], list[str]]:
+    """Faults of our response, or else the reasons for its differences. Both responses are in normal form."""
+    reasons = []
+    for rewrite in REWRITES:
+        if real == ours:
+            break
+        before = real, ours
+        real, ours = (compare.sort_causes(rewrite(request, response)) for response in before)
+        if (real, ours) != before:
+            reasons.append(str(rewrite.__doc__))
+    if real == ours:
+        return {}, reasons
+    for outcome in OTHER_OUTCOMES:
+        if outcome(request, real, ours):
+            return {}, [str(outcome.__doc__)]
+    return compare.faults(real, ours, request.resource), []

@@ -4,13 +4,16 @@ Every request is a dry run or a read, so requests don't depend on each other: `S
 refer to, once for each server.
 """
 import copy
+import dataclasses
 import json
 import pathlib
 import random
 import urllib.parse
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 import values
-from facts import Facts
+from facts import Facts, Object
 
 OBJECTS = pathlib.Path(__file__).resolve().parent / 'objects.jsonl'
 NAMESPACE = 'differ'
@@ -25,41 +28,45 @@ LIMITS = {'limitranges', 'resourcequotas'}
 OWN_NAMES = {'customresourcedefinitions', 'apiservices', 'clustertrustbundles', 'ipaddresses'}
 
 
+@dataclasses.dataclass
 class Request:
     """A request, with the resource and a description of the changes for the summary."""
+    method: str
+    path: str
+    resource: str = ''
+    # A document, or its text.
+    body: Any = None
+    headers: dict[str, str] = dataclasses.field(default_factory=dict)
+    changes: list[str] = dataclasses.field(default_factory=list)
 
-    def __init__(self, method, path, resource, body=None, headers=None, changes=()):
-        self.method, self.path, self.resource = method, path, resource
-        self.body, self.headers, self.changes = body, headers or {}, list(changes)
-
-    def raw(self):
-        if self.body is None or isinstance(self.body, bytes):
+    def text(self) -> str | None:
+        if self.body is None or isinstance(self.body, str):
             return self.body
         # kube-apiserver keeps the text of some fields, so it is compact, as that of patched objects.
-        return (self.body if isinstance(self.body, str) else json.dumps(self.body, ensure_ascii=False, separators=(',', ':'))).encode()
+        return json.dumps(self.body, ensure_ascii=False, separators=(',', ':'))
 
 
 class Generator:
-    def __init__(self, only=None):
+    def __init__(self, only: list[str] | None = None) -> None:
         self.facts = Facts()
-        self.samples = {}
+        self.samples: dict[str, list[Object]] = {}
         for line in OBJECTS.read_text().splitlines():
             sample = json.loads(line)
             self.samples.setdefault(sample['at'], []).append(sample['object'])
         self.only = only or []
         self.resources = [at for at in self.samples if not self.only or any(o in at for o in self.only)]
 
-    def collection(self, at):
+    def collection(self, at: str) -> str:
         """Path of a resource's collection in the namespace of the tests."""
         if not self.facts.resources[at]['ns']:
             return at
         base, _, plural = at.rpartition('/')
         return f"{base}/namespaces/{'limits' if plural in LIMITS else NAMESPACE}/{plural}"
 
-    def is_stored(self, at):
+    def is_stored(self, at: str) -> bool:
         return 'get' in self.facts.resources[at]['verbs']
 
-    def setup(self):
+    def setup(self) -> Iterator[Request]:
         """Requests that create the stored sample objects."""
         for name in (NAMESPACE, 'limits'):
             yield Request('POST', '/api/v1/namespaces', 'setup', {'metadata': {'name': name}})
@@ -69,7 +76,7 @@ class Generator:
                 for sample in samples:
                     yield Request('POST', self.collection(at), at, sample, {'Content-Type': JSON})
 
-    def request(self, seed):
+    def request(self, seed: int) -> Request:
         """The request of a seed."""
         rng = random.Random(seed)
         at = rng.choice(self.resources)
@@ -80,23 +87,23 @@ class Generator:
         verb = rng.choices(list(verbs), list(verbs.values()))[0]
         return getattr(self, verb)(rng, at, copy.deepcopy(rng.choice(self.samples[at])))
 
-    def create(self, rng, at, sample):
+    def create(self, rng: random.Random, at: str, sample: Object) -> Request:
         if self.is_stored(at) and at.rpartition('/')[2] not in OWN_NAMES:
             sample['metadata']['name'] += 'n'
         changes = self.change(rng, at, sample)
         return self.write(rng, 'POST', self.collection(at), at, sample, changes)
 
-    def update(self, rng, at, sample, subresource=''):
+    def update(self, rng: random.Random, at: str, sample: Object, subresource: str = '') -> Request:
         path = f"{self.collection(at)}/{urllib.parse.quote(sample['metadata']['name'])}{subresource}"
         changes = self.change(rng, at, sample, 'status' if subresource else None)
         if rng.random() < 0.85 and isinstance(sample.get('metadata'), dict):
             sample['metadata'].setdefault('resourceVersion', CURRENT)
         return self.write(rng, 'PUT', path, at, sample, changes)
 
-    def status(self, rng, at, sample):
+    def status(self, rng: random.Random, at: str, sample: Object) -> Request:
         return self.update(rng, at, sample, '/status')
 
-    def patch(self, rng, at, sample):
+    def patch(self, rng: random.Random, at: str, sample: Object) -> Request:
         path = f"{self.collection(at)}/{urllib.parse.quote(sample['metadata']['name'])}"
         kind = rng.choice(list(PATCHES))
         changed = copy.deepcopy(sample)
@@ -111,7 +118,7 @@ class Generator:
         options += ['force=true'] if kind == 'apply' and rng.random() < 0.5 else []
         return self.write(rng, 'PATCH', path, at, body, [kind, *changes], PATCHES[kind], options)
 
-    def read(self, rng, at, sample):
+    def read(self, rng: random.Random, at: str, sample: Object) -> Request:
         path = self.collection(at)
         options = []
         if rng.random() < 0.4:
@@ -125,7 +132,7 @@ class Generator:
         headers = {'Accept': rng.choice(ACCEPT)}
         return Request('GET', path + ('?' + '&'.join(options) if options else ''), at, None, headers, options + [headers['Accept']])
 
-    def delete(self, rng, at, sample):
+    def delete(self, rng: random.Random, at: str, sample: Object) -> Request:
         path = f"{self.collection(at)}/{urllib.parse.quote(sample['metadata']['name'])}"
         choices = {'propagationPolicy': ['Foreground', 'Background', 'Orphan', 'x', '', None, 1], 'gracePeriodSeconds': [0, 5, -1, None, 'x'], 'orphanDependents': [True, False, 'x'],
                    'preconditions': [{}, {'uid': 'x'}, {'resourceVersion': '1'}, {'uid': ''}, None, 1], 'dryRun': [['All', 'All'], ['x'], ['All', 'x']],
@@ -134,7 +141,7 @@ class Generator:
         body.update({name: rng.choice(choices[name]) for name in rng.sample(list(choices), rng.choice([0, 1, 1, 2]))})
         return Request('DELETE', path + '?dryRun=All', at, body, {'Content-Type': JSON}, [json.dumps(body)])
 
-    def write(self, rng, method, path, at, body, changes, content_type=JSON, options=()):
+    def write(self, rng: random.Random, method: str, path: str, at: str, body: Any, changes: list[str], content_type: str = JSON, options: Sequence[str] = ()) -> Request:
         options = ['dryRun=All', *options]
         headers = {'Content-Type': content_type}
         if rng.random() < 0.15:
@@ -150,7 +157,7 @@ class Generator:
             changes = [*changes, 'text ' + body[-20:]]
         return Request(method, f"{path}?{'&'.join(options)}", at, body, headers, changes)
 
-    def change(self, rng, at, target, inside=None):
+    def change(self, rng: random.Random, at: str, target: Object, inside: str | None = None) -> list[str]:
         """Changes one to three fields, and returns descriptions of the changes."""
         ty = self.facts.type(self.facts.resources[at]['ty'])
         descriptions = []
@@ -169,11 +176,12 @@ class Generator:
                     del container[key]
                 descriptions.append(f"{'.'.join(path)} absent")
             else:
-                container[key] = value
+                # A copy: a later change inside the value must not reach the tables of `values`.
+                container[key] = copy.deepcopy(value)
                 descriptions.append(f"{'.'.join(path)}={json.dumps(value, ensure_ascii=False)[:100]}")
         return descriptions
 
-    def places(self, ty, value, inside=None, path=()):
+    def places(self, ty: Object, value: Any, inside: str | None = None, path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any, Any, Object]]:
         """All fields of the structs in a value, present or not, and the entries of its lists and maps."""
         if ty['k'] == 's' and isinstance(value, dict):
             for name, field in self.facts.fields(ty).items():
@@ -191,7 +199,7 @@ class Generator:
                 yield (*path, str(key)), value, key, {'t': ty.get('e', 0)}
                 yield from self.places(self.facts.type(ty.get('e', 0)), entry, None, (*path, str(key)))
 
-    def mutant(self, rng, field, old):
+    def mutant(self, rng: random.Random, field: Object, old: Any) -> Any:
         """Another value for a field."""
         ty = self.facts.type(field['t'])
         pick = rng.random()
@@ -225,7 +233,7 @@ ACCEPT = [JSON, JSON, TABLE, TABLE, TABLE + ',application/json', 'application/js
           'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io', YAML, 'text/html', '*/*', 'application/*', 'application/json;as=X;v=v1;g=x', 'application/json;q=0.1, text/plain', '']
 
 
-def merge_patch(old, new):
+def merge_patch(old: Any, new: Any) -> Object:
     """JSON merge patch from one object to another."""
     patch = {key: None for key in old if key not in new}
     for key, value in new.items():
@@ -237,7 +245,7 @@ def merge_patch(old, new):
     return patch
 
 
-def json_patch(rng, old, new, path=''):
+def json_patch(rng: random.Random, old: Any, new: Any, path: str = '') -> list[Any]:
     """JSON patch from one object to another, now and then with an operation that fails."""
     operations = []
     for key in [key for key in old if key not in new]:
@@ -259,5 +267,5 @@ def json_patch(rng, old, new, path=''):
     return operations
 
 
-def escape(key):
+def escape(key: str) -> str:
     return str(key).replace('~', '~0').replace('/', '~1')

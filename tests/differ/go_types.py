@@ -5,18 +5,23 @@
 
 A line is a type of the registry and its fields: the JSON name, with `=` and the Go name where that isn't the JSON name with
 a capital letter. A field that only the internal type has is `-=NAME`; it is null.
+
+Also writes field_order.txt: the JSON names of versioned types that are not declared in the order of their protobuf numbers.
 """
+import functools
 import pathlib
 import re
 import sys
+from collections.abc import Iterator
 
 from facts import Facts
 
+Structs = dict[str, list[tuple[str, str | None, str | None]]]
 VERSION = '37.2'
 OUT = pathlib.Path(__file__).resolve().parents[2] / 'apiserver/api/src/go_text/internal_types.txt'
 
 
-def structs(folder):
+def structs(folder: pathlib.Path) -> Structs:
     """Fields of all structs of a Go package: (Go name, JSON name, embedded type)."""
     found = {}
     for path in sorted(pathlib.Path(folder).glob('types*.go')):
@@ -35,20 +40,39 @@ def structs(folder):
     return found
 
 
-def ordered(name, internal, external):
+def ordered(name: str, internal: Structs, external: Structs) -> Iterator[tuple[str, str]]:
     """JSON names and Go names of a type's fields, with those of embedded structs in their place."""
     tags = {go: json for go, json, embedded in external.get(name, []) if json}
     for go, json, embedded in internal.get(name, []):
         if embedded and embedded.endswith('ObjectMeta'):
             yield 'metadata', 'Metadata'
+        elif embedded and json:
+            yield json, go
         elif embedded and embedded in internal:
             yield from ordered(embedded, internal, external)
         elif not embedded:
             yield tags.get(go) or json or go[0].lower() + go[1:], go
 
 
-def main():
+def write_field_order(root: pathlib.Path) -> None:
+    package = functools.cache(structs)
+    lines = []
+    for ty in Facts().types:
+        match = re.fullmatch(r'io\.k8s\.([\w-]+)\.(.+)\.(\w+)', ty.get('n', ''))
+        if not match or ty['k'] != 's':
+            continue
+        module, folder, name = match.groups()
+        types = package(root / f'{module}@v0.{VERSION}' / folder.replace('.', '/'))
+        numbers = {field['j']: field.get('i', 0) for field in ty.get('f', [])}
+        names = [json for json, _ in ordered(name, types, types) if json in numbers]
+        if names != sorted(names, key=lambda json: (numbers[json], json)):
+            lines.append(f"{ty['n']} {' '.join(names)}\n")
+    OUT.with_name('field_order.txt').write_text(''.join(lines))
+
+
+def main() -> None:
     root = pathlib.Path(sys.argv[1]) / 'k8s.io'
+    write_field_order(root)
     packages = {}
     lines = []
     for ty in Facts().types:

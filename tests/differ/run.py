@@ -1,158 +1,192 @@
 #!/usr/bin/env python3
 """Sends the same generated requests to a real kube-apiserver and to `trireme apiserver`, and groups the differences by fault.
 
-    run.py compare BINARY [--seeds N] [--from N] [--only RESOURCE...] [--show N] [--fault TEXT]
-    run.py record  BINARY [--seeds N] [--from N]     compares too, and writes the real one's responses to answers.jsonl.xz
-    run.py replay  BINARY                            compares with these; needs no other server
+    run.py compare BINARY [--seeds N] [--from N] [--only RESOURCE...]     with both servers
+    run.py record [--seeds N] [--from N] [--answers FILE]                 writes the responses of the real one
+    run.py replay BINARY [--answers FILE] [--differing FILE]              compares with these; needs no other server
 
 Build the real server with `shared/oracles/build.sh etcd kube-apiserver`. Exit code 1: the responses differ.
 """
 import argparse
 import collections
-import concurrent.futures
+import dataclasses
 import json
 import lzma
 import pathlib
 import sys
-import tempfile
 import time
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 import compare
+import exceptions
 import servers
-from exceptions import is_expected
 from generator import Generator, Request
+from servers import Response, Server
 from shrink import shrink
 
-ANSWERS = pathlib.Path(__file__).resolve().parent / 'answers.jsonl.xz'
+HERE = pathlib.Path(__file__).resolve().parent
+ANSWERS = HERE / 'answers.jsonl.xz'
+# Seeds that ANSWERS has beyond its range, because few requests reach their rules (`rare`), and seeds that it leaves
+# out, because their responses still differ (`open`).
+SEEDS = HERE / 'seeds.json'
+
+
+class Answer(NamedTuple):
+    """A request with the response of the real server. Requests of the setup have no seed."""
+    seed: int | None
+    request: Request
+    real: Response
+
+
+@dataclasses.dataclass
+class Fault:
+    """Occurrences of one kind of fault."""
+    resources: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
+    examples: list[tuple[Answer, str]] = dataclasses.field(default_factory=list)
+    short: Request | None = None
 
 
 class Summary:
-    """Differences by kind of fault, and the share of equal responses by resource."""
+    """Differences by kind of fault."""
 
-    def __init__(self):
-        self.faults = {}
-        self.counts = collections.defaultdict(lambda: [0, 0])
+    def __init__(self) -> None:
+        self.faults: dict[str, Fault] = collections.defaultdict(Fault)
+        self.explained: collections.Counter[str] = collections.Counter()
+        self.setup: list[Answer] = []
+        self.differing: list[Answer] = []
+        self.count = self.in_a_row = self.most_in_a_row = 0
 
-    def add(self, seed, request, real, ours):
-        real, ours = compare.normal(real), compare.normal(ours)
-        found = {fault: example for fault, example in compare.faults(real, ours, request.resource).items()
-                 if not is_expected(fault, example, request)}
-        count = self.counts[request.resource]
-        count[0] += not found
-        count[1] += 1
-        for fault, example in found.items():
-            entry = self.faults.setdefault(fault, {'count': 0, 'resources': collections.Counter(), 'examples': []})
-            entry['count'] += 1
-            entry['resources'][request.resource.rpartition('/')[2]] += 1
-            if len(entry['examples']) < 3:
-                entry['examples'].append((seed, request, example))
+    def add(self, answer: Answer, ours: Response) -> dict[str, str]:
+        """Compares our response; returns its faults."""
+        found, reasons = exceptions.unexplained(answer.request, compare.normal(answer.real), compare.normal(ours))
+        for name, example in found.items():
+            self.faults[name].resources[answer.request.resource.rpartition('/')[2]] += 1
+            self.faults[name].examples.append((answer, example))
+        if answer.seed is None:
+            self.setup.append(answer)
+            return found
+        self.explained.update(reasons)
+        self.count += 1
+        self.in_a_row = 0 if found else self.in_a_row + 1
+        self.most_in_a_row = max(self.most_in_a_row, self.in_a_row)
+        if found:
+            self.differing.append(answer)
         return found
 
-    def sorted(self):
-        return sorted(self.faults.items(), key=lambda item: -item[1]['count'])
+    def most_frequent(self, count: int) -> list[tuple[str, Fault]]:
+        return sorted(self.faults.items(), key=lambda item: -len(item[1].examples))[:count]
 
-    def shrink(self, count, responses):
-        """Finds a short request for each of the most frequent faults."""
-        for fault, entry in self.sorted()[:count]:
-            request = entry['examples'][0][1]
-            entry['short'] = shrink(request, lambda one: fault in compare.faults(*responses(one), one.resource))
-
-    def print(self, show, examples=2):
-        for fault, entry in self.sorted()[:show]:
-            resources = ' '.join(f'{name}:{count}' for name, count in entry['resources'].most_common(4))
-            print(f"{entry['count']:5} {fault}\n      [{resources}]")
-            for seed, request, example in entry['examples'][:examples]:
-                print(f"      {seed}: {request.method} {'; '.join(request.changes)[:220]}\n         {example[:400]}")
-            if 'short' in entry:
-                print(f"      short: {entry['short'].method} {entry['short'].path} {(entry['short'].raw() or b'').decode()}")
-        print('\nequal responses by resource')
-        for resource, (equal, count) in sorted(self.counts.items(), key=lambda item: item[1][0] / item[1][1]):
-            print(f'  {resource:70} {equal:6} of {count:6}  {100 * equal / count:5.1f} %')
-        equal, count = (sum(each[at] for each in self.counts.values()) for at in (0, 1))
-        print(f'{equal} of {count} responses are equal ({100 * equal / max(count, 1):.2f} %), {len(self.faults)} kinds of faults')
-        return equal == count
+    def print(self, show: int, examples: int) -> None:
+        for name, fault in self.most_frequent(show):
+            resources = ' '.join(f'{resource}:{count}' for resource, count in fault.resources.most_common(4))
+            print(f'{len(fault.examples):5} {name}\n      [{resources}]')
+            for (seed, request, _), example in fault.examples[:examples]:
+                print(f"      {'setup' if seed is None else seed}: {request.method} {'; '.join(request.changes)[:220]}\n         {example[:400]}")
+            if fault.short:
+                print(f'      short: {fault.short.method} {fault.short.path} {fault.short.text() or ""}')
+        for reason, count in self.explained.most_common():
+            print(f'{count:5} explained: {reason}')
+        print(f'{len(self.differing)} of {self.count} responses have an unexplained difference, {len(self.faults)} kinds of faults; '
+              f'{self.most_in_a_row} in a row have none')
 
 
-def run(arguments):
-    """Compares both servers. `record` also writes the responses, and whether ours are equal."""
+def ask(real: Server, arguments: argparse.Namespace, added: Iterable[int] = (), left_out: Iterable[int] = ()) -> Iterator[Answer]:
+    """Sends the setup and the requests of the seeds to the real server."""
     generator = Generator(arguments.only)
+    for request in generator.setup():
+        response = real.create(request)
+        if response['status'] != 201:
+            print(f'sample rejected: {request.path} {compare.message(response)}', file=sys.stderr)
+        yield Answer(None, request, response)
+    real.settle()
+    deadline = time.monotonic() + arguments.seconds
+    for seed in sorted({*range(arguments.start, arguments.start + arguments.seeds), *added} - {*left_out}):
+        if time.monotonic() > deadline:
+            return
+        request = generator.request(seed)
+        yield Answer(seed, request, real.send(request))
+
+
+def check(ours: Server, answers: Iterable[Answer], in_full: str | None) -> Summary:
+    """Sends the requests to our server and compares the responses. Prints those with a fault that contains `in_full`."""
     summary = Summary()
-    out = lzma.open(ANSWERS, 'wt', preset=9) if arguments.verb == 'record' else None
-    with tempfile.TemporaryDirectory() as one, tempfile.TemporaryDirectory() as two, servers.Processes(one) as real_home, servers.Processes(two) as our_home, \
-            concurrent.futures.ThreadPoolExecutor(2) as pool:
-        real, ours = pool.map(lambda start: start(), [lambda: servers.start_real(real_home), lambda: servers.start_ours(our_home, arguments.binary)])
-
-        def both(seed, request, send=servers.Server.send):
-            first, second = pool.map(lambda server: send(server, request), (real, ours))
-            found = summary.add(seed, request, first, second)
-            if out:
-                body = request.raw()
-                line = [request.method, request.path, request.resource, body if body is None else body.decode(), request.headers, request.changes, not found, compare.normal(first)]
-                out.write(json.dumps(line, ensure_ascii=False, separators=(',', ':')) + '\n')
-            return found, first, second
-
-        for request in generator.setup():
-            _, first, _ = both('setup', request, servers.Server.create)
-            if first['status'] != 201:
-                print(f"sample rejected: {request.path} {compare.message(first)}", file=sys.stderr)
-        list(pool.map(servers.Server.settle, (real, ours)))
-        began = time.monotonic()
-        for seed in range(arguments.start, arguments.start + arguments.seeds):
-            request = generator.request(seed)
-            found, first, second = both(seed, request)
-            if time.monotonic() - began > arguments.seconds:
-                print(f'stopped at seed {seed}')
-                break
-            if arguments.fault and any(arguments.fault in fault for fault in found):
-                print(f"{seed}: {request.method} {request.path}\n  {request.raw()!r}\n  real {json.dumps(first)}\n  ours {json.dumps(second)}")
-        print(f'{seed - arguments.start + 1} requests in {time.monotonic() - began:.0f} s')
-        summary.shrink(arguments.shrink, lambda request: [compare.normal(each) for each in pool.map(lambda server: server.send(request), (real, ours))])
-    if out:
-        out.close()
-        print(f'{ANSWERS.name}: {ANSWERS.stat().st_size} bytes')
-    return summary.print(arguments.show, arguments.examples) or arguments.verb == 'record'
+    for answer in answers:
+        seed, request, real = answer
+        if seed is not None and summary.count == 0:
+            ours.settle()
+        response = ours.create(request) if seed is None else ours.send(request)
+        found = summary.add(answer, response)
+        if in_full is not None and any(in_full in fault for fault in found):
+            print(f'{seed}: {request.method} {request.path}\n  sent {json.dumps(vars(request))}\n'
+                  f'  real {json.dumps(real)}\n  ours {json.dumps(response)}', flush=True)
+    return summary
 
 
-def replay(arguments):
-    """Sends the recorded requests to our server. Responses that were equal at the time of the recording must be equal."""
-    summary, worse = Summary(), Summary()
-    with tempfile.TemporaryDirectory() as home, servers.Processes(home) as processes, lzma.open(ANSWERS, 'rt') as lines:
-        ours = servers.start_ours(processes, arguments.binary)
-        was_setup = True
-        for number, line in enumerate(lines):
-            *parts, was_equal, real = json.loads(line)
-            request = Request(*parts)
-            is_setup = was_setup and '?' not in request.path and request.method == 'POST'
-            if was_setup and not is_setup:
-                ours.settle()
-            was_setup = is_setup
-            response = (ours.create if is_setup else ours.send)(request)
-            if summary.add(number, request, real, response) and was_equal:
-                worse.add(number, request, real, response)
-    summary.print(0)
-    if worse.faults:
-        print('\nresponses that were equal when they were recorded:')
-        worse.print(arguments.show, arguments.examples)
-    return not worse.faults
+def write(path: pathlib.Path, answers: Iterable[Answer]) -> None:
+    with lzma.open(path, 'wt', encoding='utf-8', preset=9 if path == ANSWERS else 1) as out:
+        for seed, request, real in answers:
+            out.write(json.dumps([seed, vars(request), real], ensure_ascii=False, separators=(',', ':')) + '\n')
 
 
-def main():
+def read(path: pathlib.Path) -> Iterator[Answer]:
+    with lzma.open(path, 'rt', encoding='utf-8') as lines:
+        for seed, request, real in map(json.loads, lines):
+            yield Answer(seed, Request(**request), real)
+
+
+def compare_servers(arguments: argparse.Namespace) -> bool:
+    with servers.Processes() as real_home, servers.Processes() as our_home:
+        real, ours = servers.start_real(real_home), servers.start_ours(our_home, arguments.binary)
+        summary = check(ours, ask(real, arguments), arguments.fault)
+
+        def faults(request: Request) -> dict[str, str]:
+            return exceptions.unexplained(request, compare.normal(real.send(request)), compare.normal(ours.send(request)))[0]
+
+        for name, fault in summary.most_frequent(arguments.shrink):
+            fault.short = shrink(fault.examples[0][0].request, lambda request: name in faults(request))
+    summary.print(arguments.show, arguments.examples)
+    return not summary.faults
+
+
+def record(arguments: argparse.Namespace) -> bool:
+    seeds = json.loads(SEEDS.read_text()) if arguments.answers == ANSWERS else {'rare': [], 'open': []}
+    with servers.Processes() as home:
+        write(arguments.answers, ask(servers.start_real(home), arguments, seeds['rare'], seeds['open']))
+    return True
+
+
+def replay(arguments: argparse.Namespace) -> bool:
+    with servers.Processes() as home:
+        summary = check(servers.start_ours(home, arguments.binary), read(arguments.answers), arguments.fault)
+    if arguments.differing:
+        write(arguments.differing, summary.setup + summary.differing)
+    summary.print(arguments.show, arguments.examples)
+    return not summary.faults
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     verbs = parser.add_subparsers(dest='verb', required=True)
-    for verb, function in (('compare', run), ('record', run), ('replay', replay)):
+    for verb, function in (('compare', compare_servers), ('record', record), ('replay', replay)):
         flags = verbs.add_parser(verb)
         flags.set_defaults(function=function)
-        flags.add_argument('binary', type=lambda path: pathlib.Path(path).resolve())
-        flags.add_argument('--show', type=int, default=60, help='kinds of faults to print')
-        flags.add_argument('--examples', type=int, default=2, help='examples of each')
+        if verb != 'record':
+            flags.add_argument('binary', type=lambda path: pathlib.Path(path).resolve())
+            flags.add_argument('--show', type=int, default=60, help='kinds of faults to print')
+            flags.add_argument('--examples', type=int, default=2, help='examples of each')
+            flags.add_argument('--fault', help='print requests and responses in full where a fault contains this text')
         if verb != 'replay':
             flags.add_argument('--seeds', type=int, default=2000)
             flags.add_argument('--seconds', type=float, default=float('inf'), help='end after this time')
             flags.add_argument('--from', dest='start', type=int, default=0)
-        if verb != 'replay':
             flags.add_argument('--only', nargs='*', default=[], help='parts of resource paths, such as apps/v1/deployments')
+        if verb == 'compare':
             flags.add_argument('--shrink', type=int, default=0, help='print a short request for this many of the most frequent faults')
-            flags.add_argument('--fault', help='print requests and responses in full where a fault contains this text')
+        else:
+            flags.add_argument('--answers', type=pathlib.Path, default=ANSWERS, help='file of recorded responses')
+        if verb == 'replay':
+            flags.add_argument('--differing', type=pathlib.Path, help='write the recorded responses that differ from ours to this file')
     arguments = parser.parse_args()
     sys.exit(0 if arguments.function(arguments) else 1)
 

@@ -6,32 +6,45 @@ import json
 import os
 import pathlib
 import secrets
+import shutil
 import socket
 import ssl
 import subprocess
+import tempfile
 import time
 import urllib.parse
+from typing import Any, TypedDict
 
-from generator import CURRENT as PLACEHOLDER
+from generator import CURRENT, Request
 
 ORACLES = pathlib.Path(os.environ.get('ORACLES', '~/.cache/trireme-oracles')).expanduser() / 'bin'
 KEPT_HEADERS = ('Content-Type', 'Warning', 'Location', 'Allow', 'Retry-After')
-START_TIMEOUT = 60
+START_TIMEOUT = 180
+# Status for a connection that was closed instead of a response.
+NO_RESPONSE = 0
 # Time without a change after which objects are settled.
 SETTLED = 2
-CURRENT = PLACEHOLDER.encode()
+# Conditions that settled objects have, by resource.
+CONDITIONS = {'apiservices': 'Available', 'customresourcedefinitions': 'Established', 'flowschemas': 'Dangling'}
+
+
+class Response(TypedDict):
+    status: int
+    headers: dict[str, list[str]]
+    # Parsed if it is JSON.
+    body: Any
 
 
 class Server:
     """A connection that is kept alive."""
 
-    def __init__(self, port, token):
+    def __init__(self, port: int, token: str) -> None:
         self.port, self.token = port, token
-        self.connection = None
+        self.connection: http.client.HTTPSConnection | None = None
         # Versions of the objects that the setup has created, by path.
-        self.versions = {}
+        self.versions: dict[str, str] = {}
 
-    def create(self, request):
+    def create(self, request: Request) -> Response:
         """Sends a request of the setup, and remembers the version of the new object."""
         response = self.send(request)
         metadata = response['body'].get('metadata', {}) if isinstance(response['body'], dict) else {}
@@ -39,31 +52,32 @@ class Server:
             self.versions[f"{request.path}/{urllib.parse.quote(metadata['name'])}"] = metadata['resourceVersion']
         return response
 
-    def settle(self):
+    def settle(self) -> None:
         """Waits until the server's own controllers have written the status of all objects, and remembers the present versions."""
         collections = sorted({path.rpartition('/')[0] for path in self.versions})
         deadline = time.monotonic() + START_TIMEOUT
         while time.monotonic() < deadline:
-            before = dict(self.versions)
+            before, is_pending = dict(self.versions), False
             time.sleep(SETTLED)
             for path in collections:
-                listed = self.send(Read(path))['body']
+                listed = self.send(Request('GET', path))['body']
                 for item in listed.get('items') or []:
                     metadata = item['metadata']
+                    is_pending |= not has_status(path, item)
                     self.versions[f"{path}/{urllib.parse.quote(metadata['name'])}"] = metadata['resourceVersion']
-            if self.versions == before:
+            if self.versions == before and not is_pending:
                 return
         raise SystemExit('error: objects change all the time')
 
-    def body(self, request):
+    def body(self, request: Request) -> bytes | None:
         """The body, with the object's version for the placeholder."""
-        data = request.raw()
+        data = request.text()
         if data and CURRENT in data:
             path = request.path.partition('?')[0].removesuffix('/status')
-            data = data.replace(CURRENT, self.versions.get(path, '1').encode())
-        return data
+            data = data.replace(CURRENT, self.versions.get(path, '1'))
+        return None if data is None else data.encode()
 
-    def send(self, request):
+    def send(self, request: Request) -> Response:
         """Sends a request; returns status, headers and body, parsed if it is JSON."""
         for attempt in (0, 1):
             if self.connection is None:
@@ -79,16 +93,24 @@ class Server:
                 response = self.connection.getresponse()
                 data = response.read()
                 break
-            except (http.client.HTTPException, OSError):
+            except (http.client.HTTPException, OSError) as error:
                 self.connection.close()
                 self.connection = None
+                if attempt and isinstance(error, http.client.RemoteDisconnected):
+                    return {'status': NO_RESPONSE, 'headers': {}, 'body': ''}
                 if attempt:
                     raise
-        headers = {name: response.headers.get_all(name) for name in KEPT_HEADERS if response.headers.get(name)}
+        headers = {name: response.headers.get_all(name, []) for name in KEPT_HEADERS if response.headers.get(name)}
         return {'status': response.status, 'headers': headers, 'body': decode(data, response.headers.get('Content-Type', ''))}
 
 
-def decode(data, content_type):
+def has_status(collection: str, item: dict[str, Any]) -> bool:
+    """Whether the API server's controllers have written the status of an object, if they write one."""
+    wanted = CONDITIONS.get(collection.rpartition('/')[2])
+    return not wanted or any(condition['type'] == wanted for condition in item.get('status', {}).get('conditions') or [])
+
+
+def decode(data: bytes, content_type: str) -> Any:
     if 'protobuf' in content_type:
         return base64.b64encode(data).decode()
     if 'json' in content_type:
@@ -97,7 +119,7 @@ def decode(data, content_type):
     return data.decode('utf-8', 'replace')
 
 
-def free_ports(count):
+def free_ports(count: int) -> list[int]:
     sockets = [socket.socket() for _ in range(count)]
     for each in sockets:
         each.bind(('127.0.0.1', 0))
@@ -110,54 +132,39 @@ def free_ports(count):
 class Processes:
     """Started processes and their directory; ends them on exit."""
 
-    def __init__(self, directory):
-        self.directory = pathlib.Path(directory)
-        self.running = []
+    def __init__(self) -> None:
+        self.directory = pathlib.Path(tempfile.mkdtemp(prefix='differ-'))
+        self.running: list[subprocess.Popen[bytes]] = []
 
-    def start(self, name, *command):
+    def start(self, name: str, *command: object) -> None:
         with open(self.directory / f'{name}.log', 'w') as log:
             self.running.append(subprocess.Popen([str(part) for part in command], stdout=log, stderr=log, cwd=self.directory))
 
-    def wait_until_ready(self, server, name):
+    def wait_until_ready(self, server: Server, name: str) -> Server:
         deadline = time.monotonic() + START_TIMEOUT
         while time.monotonic() < deadline:
             if self.running[-1].poll() is not None:
                 break
             with contextlib.suppress(OSError, http.client.HTTPException):
-                if server.send(Read('/readyz'))['status'] == 200:
+                if server.send(Request('GET', '/readyz'))['status'] == 200:
                     return server
             time.sleep(0.2)
         raise SystemExit(f'error: {name} is not ready:\n{(self.directory / name).with_suffix(".log").read_text()[-2000:]}')
 
-    def stop(self):
+    def stop(self) -> None:
         for process in reversed(self.running):
-            process.terminate()
-        for process in self.running:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(10)
-            if process.poll() is None:
-                process.kill()
+            process.kill()
+            process.wait()
+        shutil.rmtree(self.directory)
 
-    def __enter__(self):
+    def __enter__(self) -> 'Processes':
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 
-class Read:
-    """A GET request."""
-    method, headers = 'GET', {}
-
-    def __init__(self, path):
-        self.path = path
-
-    @staticmethod
-    def raw():
-        return None
-
-
-def credentials(directory):
+def credentials(directory: pathlib.Path) -> str:
     """Writes a ServiceAccount key and a file with the token of an administrator; returns the token."""
     subprocess.run(['openssl', 'genrsa', '-out', directory / 'sa.key', '2048'], check=True, capture_output=True)
     subprocess.run(['openssl', 'rsa', '-in', directory / 'sa.key', '-pubout', '-out', directory / 'sa.pub'], check=True, capture_output=True)
@@ -166,7 +173,7 @@ def credentials(directory):
     return token
 
 
-def start_real(processes):
+def start_real(processes: Processes) -> Server:
     """Starts etcd and kube-apiserver, built by `shared/oracles/build.sh etcd kube-apiserver`."""
     home = processes.directory
     token = credentials(home)
@@ -181,21 +188,30 @@ def start_real(processes):
     return processes.wait_until_ready(Server(api, token), 'kube-apiserver')
 
 
-def start_ours(processes, binary):
+def start_ours(processes: Processes, binary: pathlib.Path) -> Server:
     """Starts `trireme apiserver`, or the example `serve` of the server's crate, which is built sooner."""
     home = processes.directory
     if binary.name.startswith('serve'):
         port = free_ports(1)[0]
         processes.start('trireme', binary, home, port)
         return processes.wait_until_ready(Server(port, 'admin-token'), 'trireme')
+    return start_replicas(processes, binary, 1)[0]
+
+
+def start_replicas(processes: Processes, binary: pathlib.Path, count: int) -> list[Server]:
+    """Starts replicas of `trireme apiserver`, each with a member of their store."""
+    home = processes.directory
     token = credentials(home)
-    api, client, peer = free_ports(3)
-    urls = [f'http://127.0.0.1:{port}' for port in (client, peer)]
     pki = home / 'pki'
     pki.mkdir()
     subprocess.run(['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-keyout', pki / 'apiserver.key', '-out', pki / 'apiserver.crt', '-subj', '/CN=differ',
                     '-addext', 'subjectAltName=IP:127.0.0.1', '-days', '30'], check=True, capture_output=True)
     (pki / 'ca.crt').write_bytes((pki / 'apiserver.crt').read_bytes())
-    processes.start('trireme', binary, 'apiserver', '--data-dir', 'data', '--listen-client-urls', urls[0], '--listen-peer-urls', urls[1], '--initial-cluster', f'default={urls[1]}',
-                    '--bind-address=127.0.0.1', f'--secure-port={api}', '--cert-dir=pki', '--service-account-signing-key-file=sa.key', '--token-auth-file=tokens')
-    return processes.wait_until_ready(Server(api, token), 'trireme')
+    ports = free_ports(3 * count)
+    urls = [f'http://127.0.0.1:{port}' for port in ports[count:]]
+    members = ','.join(f'm{at}={urls[at]}' for at in range(count))
+    for at in range(count):
+        processes.start(f'm{at}', binary, 'apiserver', f'--name=m{at}', f'--data-dir=m{at}', '--listen-client-urls', urls[count + at], '--listen-peer-urls', urls[at],
+                        '--initial-cluster', members, '--bind-address=127.0.0.1', f'--secure-port={ports[at]}', '--cert-dir=pki',
+                        '--service-account-signing-key-file=sa.key', '--token-auth-file=tokens')
+    return [processes.wait_until_ready(Server(ports[at], token), f'm{at}') for at in range(count)]

@@ -1,5 +1,7 @@
 """Shortens the body of a request while the fault that it shows stays."""
 import copy
+from collections.abc import Callable
+from typing import Any
 
 from generator import Request
 
@@ -7,14 +9,14 @@ from generator import Request
 LIMIT = 300
 
 
-def shrink(request, shows_fault):
+def shrink(request: Request, shows_fault: Callable[[Request], bool]) -> Request:
     """Returns the request without the fields and items that the fault doesn't need."""
     if not isinstance(request.body, (dict, list)):
         return request
     body = copy.deepcopy(request.body)
     left = LIMIT
 
-    def remove_from(node):
+    def remove_from(node: Any) -> None:
         nonlocal left
         for key in reversed(list(node) if isinstance(node, dict) else range(len(node))):
             if left == 0:
@@ -34,5 +36,5 @@ def shrink(request, shows_fault):
     return with_body(request, body)
 
 
-def with_body(request, body):
+def with_body(request: Request, body: Any) -> Request:
     return Request(request.method, request.path, request.resource, body, request.headers, request.changes)

@@ -1,4 +1,8 @@
 """Values for fields: valid and invalid ones of each type."""
+import random
+from typing import Any
+
+from facts import Facts, Object
 
 # Strings that some field accepts and others reject: names, keys, paths, addresses, versions, expressions.
 STRINGS = [
@@ -25,7 +29,7 @@ BY_NAME = {
 }
 
 
-def fill(facts, ty, rng, name='', depth=0):
+def fill(facts: Facts, ty: Object, rng: random.Random, name: str = '', depth: int = 0) -> Any:
     """Builds a plausible value of a type from its facts."""
     letter = ty['k']
     if letter == 's':
@@ -40,13 +44,13 @@ def fill(facts, ty, rng, name='', depth=0):
     return scalar(letter, rng, name)
 
 
-def fill_field(facts, field, rng, depth=0):
+def fill_field(facts: Facts, field: Object, rng: random.Random, depth: int = 0) -> Any:
     if field.get('v') and rng.random() < 0.9:
         return rng.choice(field['v'])
     return fill(facts, facts.type(field['t']), rng, field.get('j', ''), depth)
 
 
-def scalar(letter, rng, name=''):
+def scalar(letter: str, rng: random.Random, name: str = '') -> Any:
     """A value of a scalar type that most fields accept."""
     if letter == 'S':
         return rng.choice(BY_NAME.get(name, ['a', 'x', 'example.com/a']))
@@ -57,7 +61,7 @@ def scalar(letter, rng, name=''):
     }[letter])
 
 
-def mutants(letter):
+def mutants(letter: str) -> list[Any]:
     """Values that are wrong or at a limit for a scalar type."""
     return {
         'S': STRINGS, 'B': [True, False], 'I': INTEGERS, 'L': INTEGERS, 'F': INTEGERS + [0.5], 'Y': ['', 'YQ==', '?', 'YQ', 'YWJj'], 'Q': QUANTITIES, 'O': INT_OR_STRING,
