@@ -109,6 +109,7 @@ fn validated_object(row: &Write, object: &Value) -> Option<Value> {
     defaults::apply(gvk, &mut object);
     if row.kind == "Pod" && row.op == "create" {
         defaults::merge_label_keys(&mut object);
+        crate::fields::set_if_zero(&mut object["spec"], "serviceAccountName", "default");
     }
     Some(object)
 }
@@ -118,7 +119,7 @@ fn found(row: &Write) -> Option<Vec<(String, String)>> {
     let gvk = Gvk { group: &row.group, version: &row.version, kind: &row.kind };
     let new = validated_object(row, &row.new)?;
     let errors = match &row.old {
-        Some(old) => object_update(gvk, &new, &validated_object(row, old)?, false),
+        Some(old) => object_update(gvk, &new, &validated_object(row, old)?, row.sub == "status"),
         None => object_create(gvk, row.namespaced, &new),
     };
     Some(errors.into_iter().map(|error| (error.field.clone(), error.body())).collect())
