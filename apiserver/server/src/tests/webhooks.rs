@@ -144,3 +144,11 @@ async fn a_webhook_rejects_a_connection_to_a_pod() {
     assert_eq!(request["operation"], "CONNECT");
     assert_eq!(request["object"]["command"], json!(["ls"]));
 }
+
+#[tokio::test]
+async fn a_webhook_without_rules_is_never_called() {
+    let (rig, remote) = (Rig::start().await, remote().await);
+    register(&rig, "validating", remote.client_config("/deny"), json!({"rules": []})).await;
+    rig.create(MAPS, named("a")).await;
+    assert!(remote.requests.lock().is_empty());
+}
