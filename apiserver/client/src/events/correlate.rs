@@ -3,7 +3,7 @@
 //! `v1` events: a repetition with the same message increments the count of the existing event.
 //! After [`MAX_SIMILAR_MESSAGES`] different messages for the same object and reason within
 //! [`SIMILAR_INTERVAL`], they are combined into one event whose message says so. A component may
-//! write [`BURST`] events about an object at once, then one every five minutes.
+//! write [`BURST`] events of a type about an object at once, then one every five minutes.
 //!
 //! `events.k8s.io/v1` events: the second event of the same type, reason, action and object turns
 //! the first one into a series; then only the end of the series is written. The message does not
@@ -76,7 +76,7 @@ struct Similar {
     last: Timestamp,
 }
 
-/// Token bucket for events about an object.
+/// Token bucket for events of one type about an object.
 struct Bucket {
     left: f64,
     last: Timestamp,
@@ -88,7 +88,7 @@ pub(super) struct Correlator {
     instance: String,
     known: HashMap<Key, Known>,
     similar: HashMap<Key, Similar>,
-    buckets: HashMap<Object, Bucket>,
+    buckets: HashMap<(Object, Type), Bucket>,
 }
 
 impl Correlator {
@@ -153,7 +153,7 @@ impl Correlator {
             any.and_then(|any| similar.notes.take(&any));
             event.note = format!("(combined from similar events): {}", event.note);
         }
-        if !self.take_token(&key.object, now) {
+        if !self.take_token(&key.object, event.kind, now) {
             return None;
         }
         if let Some(known) = self.known.get_mut(&key) {
@@ -220,9 +220,9 @@ impl Correlator {
     }
 
     /// Takes a token from the object's bucket; `false` if it is empty.
-    fn take_token(&mut self, object: &Object, now: Timestamp) -> bool {
+    fn take_token(&mut self, object: &Object, kind: Type, now: Timestamp) -> bool {
         let bucket =
-            self.buckets.entry(object.clone()).or_insert(Bucket { left: BURST, last: now });
+            self.buckets.entry((object.clone(), kind)).or_insert(Bucket { left: BURST, last: now });
         let passed = now.duration_since(bucket.last).as_secs_f64().max(0.0);
         bucket.left = (bucket.left + passed * RATE).min(BURST);
         bucket.last = now;
@@ -376,6 +376,15 @@ mod tests {
         assert_eq!((0..40).filter(|_| write(0)).count(), 25);
         assert!(!write(200));
         assert!(write(600));
+    }
+
+    #[test]
+    fn normal_events_do_not_suppress_warnings() {
+        let mut correlator = correlator();
+        for _ in 0..40 {
+            correlator.correlate(NewEvent { kind: Type::Normal, ..event("started", None, 0) });
+        }
+        assert!(correlator.correlate(event("it broke", None, 0)).is_some());
     }
 
     #[test]
