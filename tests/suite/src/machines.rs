@@ -56,7 +56,7 @@ pub async fn four_machines(site: &Site) -> Result<[Machine; 4]> {
 }
 
 /// Puts the program on a machine; it is stored once for all of them.
-async fn install(machine: &Machine, other: Option<&Machine>) -> Result<()> {
+pub async fn install(machine: &Machine, other: Option<&Machine>) -> Result<()> {
     let target = machine.dir.join("tmp/trireme");
     match other {
         Some(other) => std::fs::hard_link(other.dir.join("tmp/trireme"), target)?,

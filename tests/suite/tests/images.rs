@@ -51,15 +51,19 @@ fn no_rules() -> Rules {
 /// An image with the layer of the demo image. Its configuration has the test's name: credentials and names of equal
 /// images would be shared between tests.
 fn image(cluster: &Cluster, test: &str, packing: Packing) -> Result<Image> {
+    let env = ["PATH=/bin".to_owned(), format!("TEST={test}")];
+    let config = json!({"Env": env, "Cmd": ["sh", "-c", SLEEP]});
+    Image::new(&config, &[(demo_layer(cluster)?, packing)])
+}
+
+fn demo_layer(cluster: &Cluster) -> Result<Vec<u8>> {
     let mut archive = tar::Archive::new(std::fs::File::open(cluster.dir().join("demo-image.tar"))?);
     for entry in archive.entries()? {
         let mut entry = entry?;
         if entry.path()? == Path::new("layer.tar") {
             let mut layer = Vec::new();
             std::io::Read::read_to_end(&mut entry, &mut layer)?;
-            let env = ["PATH=/bin".to_owned(), format!("TEST={test}")];
-            let config = json!({"Env": env, "Cmd": ["sh", "-c", SLEEP]});
-            return Image::new(&config, &[(layer, packing)]);
+            return Ok(layer);
         }
     }
     anyhow::bail!("no layer in the demo image")
@@ -258,5 +262,54 @@ async fn credential_provider_plugin_gives_access_to_a_private_registry() -> Resu
     }
     ns.until_ready("registry.test").await;
     ns.until_event("other.test", "Failed", "pull access denied").await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_of_127_layers_runs_without_root_on_a_low_port() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let ns = Namespace::create(&cluster, "layers").await?;
+    let (registry, proxy) = registry(&cluster, "layers", no_rules()).await?;
+    let mut layers = vec![(demo_layer(&cluster)?, Packing::Gzip)];
+    for number in 1..127 {
+        let (mut layer, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_ustar());
+        header.set_size(0);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        layer.append_data(&mut header, format!("layer-{number}"), std::io::empty())?;
+        layers.push((layer.into_inner()?, Packing::Gzip));
+    }
+    let config = json!({"Env": ["PATH=/bin"], "User": "1000", "Cmd": ["sh", "-c", SLEEP]});
+    registry.put("deep", Some("1"), &Image::new(&config, &layers)?)?;
+    ns.pod("deep", pod("node-1", &format!("{}/deep:1", proxy.address), "Always")).await?;
+    ns.until_ready("deep").await;
+    let script = "httpd -p 80 >/dev/null 2>&1 && id -u && ls /layer-* | wc -l";
+    assert_eq!(ns.exec("deep", script).await?, "1000\n126\n");
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_uses_the_proxy_of_the_environment_and_the_credentials_of_the_node() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let access = Access { user: Some(("me".into(), "secret".into())), ..Access::default() };
+    let storage = cluster.dir().join("registry-proxied");
+    let registry = Registry::start(&storage, cluster.gateway()?, &access).await?;
+    registry.put("app", Some("1"), &image(&cluster, "proxied", Packing::Gzip)?)?;
+    let proxy = Proxy::start(Rules { upstream: registry.address, ..no_rules() }).await?;
+    let (host, root) = (registry.address.to_string(), cluster.dir().join("proxied/data"));
+    allow_registry(&cluster, "proxied", &host, registry.address)?;
+    let credentials = json!({"auths": {&host: {"username": "me", "password": "secret"}}});
+    std::fs::write(root.join("config.json"), credentials.to_string())?;
+    for (no_proxy, is_proxied) in
+        [(registry.address.ip().to_string(), false), (String::new(), true)]
+    {
+        let mut pull = tokio::process::Command::new(harness::binary());
+        pull.args(["image", "pull", &format!("{host}/app:1"), "--root-dir"]).arg(&root);
+        pull.env_clear().env("HTTP_PROXY", format!("http://{}", proxy.address));
+        let output = pull.env("NO_PROXY", no_proxy).output().await?;
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(!proxy.requests().is_empty(), is_proxied);
+    }
     cluster.release().await
 }

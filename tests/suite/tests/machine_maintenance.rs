@@ -1,5 +1,5 @@
 //! Maintenance of installed machines: the cluster's CA is rotated while everything works, a master starts whose
-//! certificates expired while it was off, and a snapshot of the store is restored.
+//! certificates expired while it was off, a snapshot of the store is restored, and a failed join is repeated.
 
 use anyhow::{Context, Result, ensure};
 use client::kubeconfig::{self, Contents};
@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stdx::csr::{self, Request, Usage};
 use stdx::pki::{Authority, Certificate, Issued};
-use suite::machines::{four_machines, kubectl, object};
+use suite::machines::{four_machines, install, kubectl, object};
 use suite::namespace::{DEMO_IMAGE, is_ready};
 use tokio::sync::Mutex;
 
-/// Held by the running test: each starts four machines.
+/// Held by the running test: each starts several machines.
 static RUNNING: Mutex<()> = Mutex::const_new(());
 /// Directory of certificates on a machine.
 const PKI: &str = "var/lib/trireme/pki";
@@ -248,5 +248,50 @@ async fn restored_snapshot_replaces_the_store_of_all_masters() -> Result<()> {
     let members = status["members"].as_array().context("members")?;
     let voters = members.iter().filter(|one| one["role"] == "leader" || one["role"] == "follower");
     assert_eq!(voters.count(), 3, "{status}");
+    Ok(())
+}
+
+async fn member_count(master: &Machine) -> Result<usize> {
+    let status: Value = serde_json::from_str(&master.run("trireme status -o json").await?)?;
+    Ok(status["members"].as_array().context("members")?.len())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_or_interrupted_join_leaves_nothing_and_can_be_repeated() -> Result<()> {
+    let _running = RUNNING.lock().await;
+    let site = Site::new().await?;
+    let (m1, m2) = (site.machine("m1", 1, 1).await?, site.machine("m2", 1, 2).await?);
+    install(&m1, None).await?;
+    install(&m2, Some(&m1)).await?;
+    let created: Value = serde_json::from_str(&m1.run("trireme init --no-node -o json").await?)?;
+    let join = created["join"]["server"].as_str().context("a command")?;
+
+    m2.run("busybox httpd -f -p 6443 -h /tmp >/dev/null 2>&1 & echo $! >/tmp/httpd.pid").await?;
+    until("doctor finds a problem", || async { m2.run("trireme doctor").await.is_err() }).await;
+    let refused = m2.run(join).await.expect_err("a port is taken").to_string();
+    assert!(refused.contains("6443"), "{refused}");
+    m2.run("kill $(cat /tmp/httpd.pid)").await?;
+    until("doctor finds none", || async { m2.run("trireme doctor").await.is_ok() }).await;
+
+    // The learner can't catch up, so that the join waits.
+    let chain = "chain peers { type filter hook input priority 0; tcp dport 2380 drop; }";
+    m2.pipe("nft -f -", &format!("table ip test {{\n{chain}\n}}\n")).await?;
+    let interrupt = async {
+        until("m2 is a learner", || async { matches!(member_count(&m1).await, Ok(2)) }).await;
+        m2.run("kill -INT $(cat /tmp/join.pid)").await
+    };
+    let line = format!("echo $$ >/tmp/join.pid; exec {join}");
+    let (joined, interrupted) = tokio::join!(m2.run(&line), interrupt);
+    interrupted?;
+    let error = joined.expect_err("interrupted").to_string();
+    assert!(error.contains("interrupted"), "{error}");
+    assert_eq!(member_count(&m1).await?, 1);
+    assert_eq!(m2.run("find /var/lib/trireme /etc/trireme -type f 2>/dev/null || :").await?, "");
+
+    m2.run(&format!("nft delete table ip test && {join}")).await?;
+    assert_eq!(member_count(&m1).await?, 2);
+    m2.pipe("cat >/tmp/kubeconfig", &m1.run("trireme kubeconfig").await?).await?;
+    let nodes = m2.run("kubectl --kubeconfig /tmp/kubeconfig get nodes -o name").await?;
+    assert_eq!(nodes, "node/m2\n", "m1 is no node");
     Ok(())
 }

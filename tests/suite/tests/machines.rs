@@ -123,6 +123,7 @@ async fn three_machines_run_a_database_through_failures_and_an_upgrade() -> Resu
     masters[1].set_cable(true).await?;
     until_writes(master).await?;
 
+    cut_off(n4, master).await?;
     let new = replace(&site, &deb, master, &first).await?;
     let failures = written(master).await?.1.len();
     upgrade(masters.iter().copied().chain([&new, n4, n5]), &new).await?;
@@ -174,6 +175,20 @@ async fn start_database(m1: &Machine) -> Result<usize> {
     until("the writer runs", || are_ready(m1, "writer", 1)).await;
     until_writes(m1).await?;
     Ok(written(m1).await?.0.len())
+}
+
+/// Cuts off the database's node until the cluster misses it.
+async fn cut_off(node: &Machine, master: &Machine) -> Result<()> {
+    let name = format!("node {}", node.name);
+    for is_plugged in [false, true] {
+        node.set_cable(is_plugged).await?;
+        until(&format!("{name} is ready: {is_plugged}"), || async {
+            object(master, &name).await.is_ok_and(|found| is_ready(&found) == is_plugged)
+        })
+        .await;
+    }
+    until("the database is ready", || are_ready(master, "db", 1)).await;
+    until_writes(master).await
 }
 
 /// Replaces a dead master by a new machine.

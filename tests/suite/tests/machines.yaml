@@ -60,7 +60,7 @@ spec:
               until psql -q -c 'create table if not exists t (n bigint primary key)' 2>/dev/null; do sleep 0.1; done
               n=0
               while :; do
-                if error=$(psql -q -c "insert into t values ($n)" 2>&1); then
+                if error=$(timeout 10 psql -q -c "insert into t values ($n)" 2>&1); then
                   echo "stored $n $(date +%s%3N)"
                 else
                   echo "failed $n $error" | tr '\n' ' '; echo

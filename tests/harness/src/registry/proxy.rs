@@ -85,7 +85,7 @@ async fn answer(
     rules: &Rules,
     noted: &Mutex<Vec<String>>,
     address: SocketAddr,
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
 ) -> Result<Response<Answer>, io::Error> {
     let header = |name| {
         let value = request.headers().get(name).and_then(|value| value.to_str().ok());
@@ -109,6 +109,7 @@ async fn answer(
             refusal.headers_mut().insert(WWW_AUTHENTICATE, challenge);
             return Ok(refusal);
         }
+        request.headers_mut().remove(AUTHORIZATION);
     }
     let is_blob = request.uri().path().contains("/blobs/");
     let response = forward(rules.upstream, request).await.map_err(io::Error::other)?;
@@ -126,8 +127,7 @@ fn plain(status: StatusCode, text: String) -> Response<Answer> {
     response
 }
 
-async fn forward(to: SocketAddr, mut request: Request<Incoming>) -> Result<Response<Incoming>> {
-    request.headers_mut().remove(AUTHORIZATION);
+async fn forward(to: SocketAddr, request: Request<Incoming>) -> Result<Response<Incoming>> {
     let stream = TokioIo::new(TcpStream::connect(to).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
     tokio::spawn(connection);
