@@ -162,7 +162,7 @@ async fn authenticated(
     request: Incoming,
     info: RequestInfo,
 ) -> Response<Body> {
-    let Incoming { parts, body, peer, identity } = request;
+    let Incoming { mut parts, body, peer, identity } = request;
     let form = error_form(&parts.headers);
     let user = match identity {
         Some(user) => Ok(user),
@@ -173,6 +173,7 @@ async fn authenticated(
         Ok(user) => acting(&server, user, &parts.headers, &info).await,
         Err(status) => Err(status),
     };
+    crate::access::impersonate::remove_headers(&mut parts.headers);
     let mut response = match user {
         Ok(user) => admitted(server, Authenticated { parts, body, peer, user }, info).await,
         Err(status) => {

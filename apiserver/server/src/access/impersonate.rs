@@ -204,9 +204,28 @@ fn go_syntax(user: &UserInfo) -> String {
     format!("&user.DefaultInfo{{Name:{name:?}, UID:{uid:?}, Groups:{groups}, Extra:{extra}}}")
 }
 
+/// Removes the headers once they have taken effect: an aggregated API server would impersonate a second time.
+pub(crate) fn remove_headers(headers: &mut HeaderMap) {
+    let is_own = |name: &str| matches!(name, USER | GROUP | UID) || name.starts_with(EXTRA);
+    let names: Vec<_> = headers.keys().filter(|name| is_own(name.as_str())).cloned().collect();
+    for name in names {
+        headers.remove(name);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_headers_of_impersonation_are_removed() {
+        let mut headers = HeaderMap::new();
+        for name in [USER, GROUP, GROUP, UID, "impersonate-extra-k", "accept"] {
+            headers.append(name, "v".parse().expect("a header"));
+        }
+        remove_headers(&mut headers);
+        assert!(headers.len() == 1 && headers.contains_key("accept"));
+    }
 
     #[test]
     fn impersonated_service_accounts_get_their_groups_by_default() {
