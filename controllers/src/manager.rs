@@ -65,6 +65,7 @@ pub const CONTROLLERS: &[&Controller] = &[
     &certificates::csr_approving::DEF,
     &certificates::csr_signing::DEF,
     &certificates::csr_cleaner::DEF,
+    &certificates::pod_certificate_request_cleaner::DEF,
     &bootstrap::bootstrap_signer::DEF,
     &bootstrap::cluster_info::DEF,
     &bootstrap::token_cleaner::DEF,

@@ -42,13 +42,23 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let Some(request) = ctx.cache::<CertificateSigningRequest>().get("", &key.name) else {
         return Ok(Action::AwaitChange);
     };
-    let Some(expiry) = expiry(&request) else { return Ok(Action::AwaitChange) };
+    delete_at(&ctx, &key, &*request, expiry(&request)).await
+}
+
+/// Deletes a request that has expired, or requeues it for that time.
+pub(super) async fn delete_at<K: client::Kind>(
+    ctx: &Ctx,
+    key: &Key,
+    request: &K,
+    expiry: Option<Timestamp>,
+) -> Result<Action, Error> {
+    let Some(expiry) = expiry else { return Ok(Action::AwaitChange) };
     let left = expiry.duration_since(ctx.now());
     if left.is_positive() {
         let left = Duration::try_from(left).unwrap_or_default();
         return Ok(Action::RequeueAfter(left + Duration::from_secs(1)));
     }
-    ctx.delete(&key, &*request).await.context("delete an old certificate request")?;
+    ctx.delete(key, request).await.context("delete an old certificate request")?;
     Ok(Action::AwaitChange)
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod csr_approving;
 pub(crate) mod csr_cleaner;
 pub(crate) mod csr_signing;
+pub(crate) mod pod_certificate_request_cleaner;
 mod signers;
 
 use k8s_openapi::api::certificates::v1::{

@@ -56,6 +56,12 @@ pub(crate) fn id(pod: &Pod) -> PodId {
     }
 }
 
+/// Name of the Pod's ServiceAccount.
+pub(crate) fn service_account(pod: &Pod) -> String {
+    let name = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".into())
+}
+
 /// Resource version of a Pod; a static Pod has none.
 pub(crate) fn revision(pod: &Pod) -> Option<u64> {
     pod.metadata.resource_version.as_deref()?.parse().ok()

@@ -344,6 +344,9 @@ impl Transport for Api {
             Method::POST => {
                 let mut object = body;
                 object["metadata"]["namespace"] = key.1.as_str().into();
+                if let Some(prefix) = object["metadata"]["generateName"].as_str() {
+                    object["metadata"]["name"] = format!("{prefix}{}", uuid::Uuid::new_v4()).into();
+                }
                 let name = object["metadata"]["name"].as_str().unwrap_or_default();
                 match self.get(&key.0, &key.1, name) {
                     Some(_) => failure("AlreadyExists"),

@@ -7,6 +7,7 @@
 pub(crate) mod atomic_writer;
 pub(crate) mod block_device;
 pub(crate) mod claim;
+pub(crate) mod cluster_trust_bundle;
 pub(crate) mod command;
 pub(crate) mod csi;
 pub(crate) mod host_path;
@@ -15,6 +16,7 @@ pub(crate) mod mount;
 pub(crate) mod ownership;
 pub(crate) mod payload;
 pub(crate) mod persistent_volume;
+pub(crate) mod pod_certificate;
 pub(crate) mod service_account_token;
 pub(crate) mod subpath;
 pub(crate) mod watched_objects;
@@ -26,6 +28,7 @@ use crate::pod::handle::PodHandle;
 use crate::pod::security_context;
 use k8s_openapi::api::core::v1::{Pod, ProjectedVolumeSource, Volume};
 use payload::{KeyProjection, Payload};
+use pod_certificate::PodCertificates;
 use service_account_token::Tokens;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,6 +41,7 @@ const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Volumes {
     tokens: Tokens,
+    certificates: PodCertificates,
     republish_at: Option<Instant>,
 }
 
@@ -95,7 +99,8 @@ fn setup_failed(volume: &Volume, error: &Error) -> Error {
 }
 
 impl Volumes {
-    /// Creates or updates all volumes of a Pod. Idempotent.
+    /// Creates or updates all volumes of a Pod. Idempotent. Returns the first error, which does
+    /// not keep later volumes, such as the token, from being updated.
     pub(crate) async fn prepare(
         &mut self,
         ctx: &Ctx,
@@ -107,16 +112,17 @@ impl Volumes {
         let sources = SourceReader { ctx, handle, pod, downward_api };
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref());
         self.republish_at = None;
+        let mut result = Ok(());
         for volume in volumes.into_iter().flatten() {
-            if let Some(claim) = claim::name(pod, volume) {
-                let at = path(&dir, volume);
-                persistent_volume::prepare(ctx, pod, volume, (&claim, at)).await?;
-                continue;
-            }
-            let prepared = self.prepare_one(&sources, &dir, volume).await;
-            prepared.map_err(|error| setup_failed(volume, &error))?;
+            let prepared = if let Some(claim) = claim::name(pod, volume) {
+                persistent_volume::prepare(ctx, pod, volume, (&claim, path(&dir, volume))).await
+            } else {
+                let prepared = self.prepare_one(&sources, &dir, volume).await;
+                prepared.map_err(|error| setup_failed(volume, &error))
+            };
+            result = result.and(prepared);
         }
-        Ok(())
+        result
     }
 
     /// Time at which the volumes must be prepared again, because a token or a CSI driver is due.
@@ -183,7 +189,7 @@ impl Volumes {
     ) -> Result<Payload, String> {
         let mode = source.default_mode;
         let mut all = Payload::new();
-        for one in source.sources.iter().flatten() {
+        for (index, one) in source.sources.iter().flatten().enumerate() {
             if let Some(map) = &one.config_map {
                 let keys = KeyProjection { items: map.items.as_deref(), mode };
                 let optional = map.optional.unwrap_or(false);
@@ -201,15 +207,24 @@ impl Volumes {
             if let Some(projection) = &one.service_account_token {
                 let token =
                     self.tokens.get(&sources.ctx.client, sources.pod, volume, projection).await?;
-                let file = payload::token(sources.pod, token, mode);
+                let file = payload::credential(sources.pod, token, mode);
                 all.insert(projection.path.clone(), file);
             }
-            let unsupported = [
-                ("clusterTrustBundle", one.cluster_trust_bundle.is_some()),
-                ("podCertificate", one.pod_certificate.is_some()),
-            ];
-            if let Some((kind, _)) = unsupported.iter().find(|(_, is_used)| *is_used) {
-                return Err(format!("this node does not support projections of kind {kind}"));
+            if let Some(projection) = &one.cluster_trust_bundle {
+                let bundles = sources.ctx.objects.trust_bundles(sources.handle).await?;
+                let anchors = cluster_trust_bundle::anchors(&bundles, projection)?;
+                all.insert(
+                    projection.path.clone(),
+                    payload::credential(sources.pod, anchors, mode),
+                );
+            }
+            if let Some(projection) = &one.pod_certificate {
+                let (ctx, pod) = (sources.ctx, (sources.handle, sources.pod));
+                for (path, text) in
+                    self.certificates.files(ctx, pod, (volume, index), projection)?
+                {
+                    all.insert(path, payload::credential(sources.pod, text, mode));
+                }
             }
         }
         Ok(all)

@@ -111,16 +111,16 @@ pub(crate) fn downward_api(
     Ok(payload)
 }
 
-/// The file of a ServiceAccount token: readable for `fsGroup` or the only user of the Pod, if there
-/// is one, else for all users.
-pub(crate) fn token(pod: &Pod, token: String, mode: Option<i32>) -> File {
+/// The file of a token, key or certificate: readable for `fsGroup` or the only user of the Pod, if
+/// there is one, else for all users.
+pub(crate) fn credential(pod: &Pod, text: String, mode: Option<i32>) -> File {
     let user = security_context::common_user(pod);
     let (mode, user) = match (security_context::fs_group(pod), user) {
         (Some(_), _) => (0o600, None),
         (None, Some(user)) => (0o600, Some(user)),
         (None, None) => (mode_of(None, mode), None),
     };
-    File { bytes: token.into_bytes(), mode, user }
+    File { bytes: text.into_bytes(), mode, user }
 }
 
 #[cfg(test)]

@@ -79,8 +79,7 @@ pub(crate) async fn request_status(
     expiration_seconds: Option<i64>,
 ) -> Result<Value, String> {
     let id = spec::id(pod);
-    let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
-    let account = account.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".into());
+    let account = spec::service_account(pod);
     let audiences: Vec<&str> = audience.into_iter().filter(|one| !one.is_empty()).collect();
     let body = json!({
         "apiVersion": "authentication.k8s.io/v1",

@@ -1,5 +1,6 @@
 //! Pods on real nodes: container life cycle, isolation, volumes, logs and exec.
 
+mod certificates;
 mod exec;
 mod grpc_probe;
 mod life_cycle;

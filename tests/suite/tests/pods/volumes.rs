@@ -112,3 +112,26 @@ async fn memory_backed_empty_dir_is_limited() -> Result<()> {
     assert!(ns.logs("memory", &[]).await?.ends_with("4194304\n"));
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_without_its_source_does_not_stop_updates_of_others() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let ns = Namespace::create(&cluster, "lost-source").await?;
+    create_sources(&ns).await?;
+    let mounts = json!({"volumeMounts": [
+        {"name": "map", "mountPath": "/map"}, {"name": "secret", "mountPath": "/secret"}]});
+    let spec = json!({"containers": [with(shell(SLEEP), mounts)], "volumes": [
+        {"name": "map", "configMap": {"name": "map"}},
+        {"name": "secret", "secret": {"secretName": "secret"}}]});
+    ns.pod("show", spec).await?;
+    ns.until_ready("show").await;
+    ns.delete("v1/configmaps", "map").await?;
+    ns.until_event("show", "FailedMount", "not found").await;
+    let patch = r#"{"stringData":{"word":"loud"}}"#;
+    ns.kubectl.stdout(&["patch", "secret", "secret", "-p", patch]).await?;
+    until("the Secret's volume shows the change", || async {
+        ns.exec("show", "cat /map/a /secret/word").await.is_ok_and(|found| found == "oneloud")
+    })
+    .await;
+    Ok(())
+}

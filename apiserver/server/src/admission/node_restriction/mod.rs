@@ -6,6 +6,7 @@
 mod claim;
 mod node;
 mod pod;
+mod pod_certificate_request;
 mod token;
 
 use api::status::Status;
@@ -38,6 +39,9 @@ impl Plugin for NodeRestriction {
             ("", "persistentvolumeclaims", _) => claim::check(review, node, object),
             ("", "serviceaccounts", Subresource::Token) => {
                 token::check(review, node, object).await?
+            }
+            ("certificates.k8s.io", "podcertificaterequests", _) => {
+                pod_certificate_request::check(review, node, object).await?
             }
             ("coordination.k8s.io", "leases", _) => lease(review, node, object),
             ("storage.k8s.io", "csinodes", _) => csi_node(review, node, object),

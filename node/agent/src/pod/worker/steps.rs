@@ -296,6 +296,7 @@ impl Worker {
         // Reads the termination messages, which are in the Pod's directory.
         self.refresh().await;
         if self.ctx.config.create_files {
+            self.volumes = volume::Volumes::default();
             volume::remove(&self.ctx, &self.handle.id.uid).await?;
         }
         if self.is_evicted() {

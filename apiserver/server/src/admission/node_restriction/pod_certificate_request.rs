@@ -1,0 +1,65 @@
+//! Rules for a node agent's PodCertificateRequests: only for its own Pods, and only to signers in their specs.
+//!
+//! Signers trust the names and uids in a request.
+
+use api::status::Status;
+use serde_json::Value;
+
+use crate::admission::{Review, lookup};
+use crate::fields;
+
+/// Checks a request. The outer error is a failed lookup, the inner one the reason for a rejection.
+pub(super) async fn check(
+    review: &Review<'_>,
+    node: &str,
+    object: Option<&Value>,
+) -> Result<Result<(), String>, Status> {
+    let Some(request) = object else { return Ok(Err("unexpected operation".into())) };
+    let named = fields::text(request, "/spec/nodeName");
+    if named != node {
+        return Ok(Err(format!(
+            "PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}"
+        )));
+    }
+    let namespace = review.call.namespace();
+    for (field, resource, namespace) in [
+        ("node", "nodes", ""),
+        ("pod", "pods", namespace),
+        ("serviceAccount", "serviceaccounts", namespace),
+    ] {
+        let name = fields::text(request, &format!("/spec/{field}Name"));
+        let uid = fields::text(request, &format!("/spec/{field}UID"));
+        let found = lookup::object(review.call, "", resource, namespace, name).await?;
+        let Some(found) = found else { return Err(Status::not_found("", resource, name)) };
+        if fields::text(&found, "/metadata/uid") != uid {
+            return Ok(Err(format!("{field} {name:?} does not have the UID {uid:?}")));
+        }
+        if resource == "pods"
+            && let Err(why) = check_pod(request, &found)
+        {
+            return Ok(Err(format!("pod \"{namespace}/{name}\" {why}")));
+        }
+    }
+    Ok(Ok(()))
+}
+
+fn check_pod(request: &Value, pod: &Value) -> Result<(), String> {
+    let node = fields::text(request, "/spec/nodeName");
+    if fields::text(pod, "/spec/nodeName") != node {
+        return Err(format!("is not running on node {node:?} named in the PodCertificateRequest"));
+    }
+    if pod.pointer("/metadata/annotations/kubernetes.io~1config.mirror").is_some() {
+        return Err("is a mirror pod".into());
+    }
+    let account = fields::text(request, "/spec/serviceAccountName");
+    if fields::text(pod, "/spec/serviceAccountName") != account {
+        return Err(format!("does not have the serviceAccountName {account:?}"));
+    }
+    let signer = fields::text(request, "/spec/signerName");
+    let volumes = fields::list(pod, "/spec/volumes").iter();
+    let mut sources = volumes.flat_map(|volume| fields::list(volume, "/projected/sources"));
+    if sources.any(|source| fields::text(source, "/podCertificate/signerName") == signer) {
+        return Ok(());
+    }
+    Err(format!("does not mount a podCertificate projected volume for signer {signer:?}"))
+}
