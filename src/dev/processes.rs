@@ -272,6 +272,8 @@ fn node(dir: &Dir, cluster: &Cluster, host: &Host, flags: &[String]) -> Vec<Stri
         flag("container-runtime", &cluster.runtime),
         // Disks of workstations are often nearly full, so a percentage would be too strict.
         flag("eviction-hard", "nodefs.available<100Mi"),
+        // Imported images could not be pulled again.
+        flag("image-gc-high-threshold", 100),
     ];
     args.extend(flags.iter().cloned());
     args
