@@ -119,9 +119,12 @@ fn read_applied(call: &Call, problems: &mut Vec<String>) -> Result<Value, Status
         Value::Object(Map::new())
     } else {
         let (value, found) = codec::parse(&call.body, ContentType::Yaml).map_err(|error| {
-            Status::bad_request(&format!(
-                "error decoding patch: error converting YAML to JSON: {error}"
-            ))
+            // Upstream parses a body that looks like JSON at a later stage.
+            let stage = match call.body.trim_ascii_start().first() {
+                Some(b'{') => "error decoding patch: error converting YAML to JSON",
+                _ => "error encoding patch",
+            };
+            Status::bad_request(&format!("{stage}: {error}"))
         })?;
         problems.extend(found);
         value
