@@ -11,6 +11,8 @@ import shutil
 import subprocess
 
 import conformance_images
+from cluster import Cluster
+from run import Context
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 MODULE = os.path.join(HERE, 'conformance')
@@ -25,18 +27,22 @@ CLASSES = {
     'K': 'Pods, whose containers only have to start',
     'R': 'the work of containers: networks, volumes, probes, webhooks in Pods …',
 }
-# Tests that run at the same time, except serial ones.
-PROCESSES = 4
+FLAGS = [
+    # Expired continue tokens are tested: with the default, they last for ten minutes.
+    '--server-flag=--auto-compaction-retention=1m',
+    # Images that were garbage collected can't be pulled.
+    '--node-flag=--image-gc-high-threshold=100',
+]
 PROGRAMS = ['github.com/onsi/ginkgo/v2/ginkgo', 'k8s.io/kubernetes/cmd/kubectl',
             'k8s.io/kubernetes/test/images/agnhost']
 
 
-def path(cache, name):
+def path(cache: str, name: str) -> str:
     """Path of a program, the images or the results."""
     return os.path.join(cache, 'conformance', name)
 
 
-def prepare(cache):
+def prepare(cache: str) -> str | None:
     """Builds the tests, kubectl and the images; returns what is missing."""
     for program in ('go', 'cc', 'mmdebstrap', 'busybox'):
         if not shutil.which(program):
@@ -44,8 +50,12 @@ def prepare(cache):
     if os.geteuid() != 0:
         return 'containers need root'
     os.makedirs(path(cache, ''), exist_ok=True)
-    variables = ('k8s.io/component-base/version.gitVersion', 'k8s.io/client-go/pkg/version.gitVersion')
-    flags = ['-ldflags', ' '.join(f'-X {variable}={VERSION}' for variable in variables)]
+    major, minor, _ = VERSION.lstrip('v').split('.')
+    variables = [f'-X k8s.io/{package}/version.{variable}' for package in ('component-base', 'client-go/pkg')
+                 for variable in (f'gitVersion={VERSION}', f'gitMajor={major}', f'gitMinor={minor}')]
+    flags = ['-ldflags', ' '.join(['-s', '-w', *variables])]
+    # The tests mostly wait, and compile much faster without optimisation.
+    flags += ['-gcflags=k8s.io/kubernetes/test/...=-N -l -dwarf=false']
     tests = ['go', 'test', '-c', '-vet=off', *flags, '-o', path(cache, 'e2e.test'), 'k8s.io/kubernetes/test/e2e']
     subprocess.run(tests, cwd=MODULE, check=True)
     for package in PROGRAMS:
@@ -58,32 +68,31 @@ def prepare(cache):
     return None
 
 
-def listed():
+def listed() -> dict[str, str]:
     """Class of each test."""
     with open(os.path.join(MODULE, 'tests.tsv'), encoding='utf-8') as file:
         rows = (line.rstrip('\n').split('\t') for line in file)
         return {name: group for group, name in rows}
 
 
-def select(tests, text):
+def select(tests: dict[str, str], text: str) -> list[str]:
     """Names of the tests of some classes, or whose names contain a text; `|` separates several."""
     parts = text.split('|')
     return [name for name, group in tests.items()
             if any(part == group if part in CLASSES else part in name for part in parts)]
 
 
-def run(context):
+def run(context: Context) -> tuple[int, int]:
     """Runs the selected tests and writes the page; returns how many passed and failed."""
     tests, results = listed(), {}
     if context.arguments.keep and os.path.exists(path(context.cache, 'results.json')):
         with open(path(context.cache, 'results.json'), encoding='utf-8') as file:
             results = json.load(file)
     selected = [name for name in select(tests, context.arguments.filter) if results.get(name) != 'passed']
-    cluster = Cluster(context)
-    try:
-        found = run_tests(context, cluster.kubeconfig, selected)
-    finally:
-        cluster.stop()
+    if not selected:
+        raise ValueError('no test is selected')
+    with Cluster(context, images=[path(context.cache, 'images.tar')], nodes=2, flags=FLAGS) as cluster:
+        found = run_tests(context, cluster.environment['KUBECONFIG'], selected)
     results.update(found)
     with open(path(context.cache, 'results.json'), 'w', encoding='utf-8') as file:
         json.dump(results, file, indent=1, sort_keys=True)
@@ -92,40 +101,12 @@ def run(context):
     return count['passed'], len(selected) - count['passed']
 
 
-class Cluster:
-    """Three masters and two nodes with the tests' images."""
-
-    def __init__(self, context):
-        self.directory = os.path.join(context.directory, 'cluster')
-        self.kubeconfig = os.path.join(self.directory, 'kubeconfig')
-        command = [os.path.realpath(context.binary), 'dev', '--api-port=0', f'--data-dir={self.directory}',
-                   f'--import={path(context.cache, "images.tar")}',
-                   # Expired continue tokens are tested: with the default, they last for ten minutes.
-                   '--server-flag=--auto-compaction-retention=1m',
-                   # Images that were garbage collected can't be pulled.
-                   '--node-flag=--image-gc-high-threshold=100',
-                   # Pods must not query the DNS servers of this machine.
-                   '--node-flag=--resolv-conf=/dev/null']
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        line = self.process.stdout.readline()
-        if not line.startswith('ready'):
-            self.stop()
-            raise OSError(f'the cluster did not start: {line}')
-
-    def stop(self):
-        """Stops the cluster; keeps only its logs."""
-        self.process.terminate()
-        self.process.wait()
-        for name in os.listdir(self.directory):
-            if name != 'logs':
-                shutil.rmtree(os.path.join(self.directory, name), ignore_errors=True)
-
-
-def run_tests(context, kubeconfig, names):
+def run_tests(context: Context, kubeconfig: str, names: list[str]) -> dict[str, str]:
     """Runs tests; returns the result of each that ended."""
     report = os.path.join(context.directory, 'report.json')
     focus = '|'.join(re.escape(name) for name in names)
-    command = [path(context.cache, 'ginkgo'), f'--procs={PROCESSES}', '--no-color', f'--focus=({focus})$',
+    command = [path(context.cache, 'ginkgo'), f'--procs={context.arguments.processes}', '--no-color',
+               f'--focus=({focus})$',
                f'--timeout={context.arguments.minutes}m', f'--json-report={os.path.basename(report)}',
                f'--output-dir={context.directory}', path(context.cache, 'e2e.test'), '--',
                f'--kubeconfig={kubeconfig}', f'--kubectl-path={path(context.cache, "kubectl")}', '--provider=skeleton',
@@ -146,7 +127,7 @@ def run_tests(context, kubeconfig, names):
     return found
 
 
-def write_page(tests, results):
+def write_page(tests: dict[str, str], results: dict[str, str]) -> None:
     """Writes the table of all tests."""
     lines = [
         '# Conformance', '',

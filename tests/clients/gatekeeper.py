@@ -2,7 +2,8 @@
 import os
 
 import coredns
-from cluster import Cluster, build, missing_programs, module
+from cluster import OPERATORS, Cluster, Object, build, missing_programs, module
+from run import Context
 
 MODULE = 'github.com/open-policy-agent/gatekeeper/v3'
 VERSION = 'v3.23.1'
@@ -15,22 +16,22 @@ CONSTRAINT = ('k8sallowedrepos', 'prod-repo-is-openpolicyagent')
 MESSAGE = 'container <app> has an invalid image repo <trireme.local/demo:1>, allowed repos are ["openpolicyagent"]'
 
 
-def archive(cache):
+def archive(cache: str) -> str:
     """Path of the image."""
     return os.path.join(cache, 'gatekeeper', f'gatekeeper-{VERSION}.tar')
 
 
-def prepare(cache):
+def prepare(cache: str) -> str | None:
     """Builds Gatekeeper and its image; returns what is missing."""
     missing = missing_programs('go', 'kubectl')
     if not missing and not os.path.exists(archive(cache)):
-        program = build(module(MODULE, VERSION), '.', os.path.join(cache, 'gatekeeper', 'manager'))
+        program = build(OPERATORS, MODULE, os.path.join(cache, 'gatekeeper', 'manager'))
         coredns.write_image({'manager': program}, IMAGE, {'Entrypoint': ['/manager'], 'User': '65532'}, archive(cache))
         os.remove(program)
     return missing
 
 
-def run(context):
+def run(context: Context) -> tuple[int, int]:
     """Installs the manifest and the policy; creates Pods with another image than the policy allows."""
     source = module(MODULE, VERSION)
     demo = os.path.join(source, 'demo', 'agilebank')
@@ -64,12 +65,12 @@ def run(context):
     return 1, 0
 
 
-def audited(cluster):
+def audited(cluster: Cluster) -> list[Object] | None:
     """Violations that the audit has written to the constraint's status."""
     return cluster.get(*CONSTRAINT).get('status', {}).get('violations')
 
 
-def pod(name, image):
+def pod(name: str, image: str) -> str:
     """Manifest of a Pod in the guarded namespace."""
     return f"""
 apiVersion: v1

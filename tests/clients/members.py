@@ -10,7 +10,11 @@ import ssl
 import subprocess
 import time
 import urllib.request
+from collections.abc import Callable, Iterable
+from http.client import HTTPResponse
+from typing import Any, Self, TypeVar
 
+T = TypeVar('T')
 MEMBERS = 3
 CLIENT_PORT = 2379
 READY = 'ready to serve client requests'
@@ -20,33 +24,34 @@ PATIENCE = 60
 class Members:
     """Members m1, m2, m3. `mode` is plain, tls (server certificates) or mtls (client certificates, too)."""
 
-    def __init__(self, binary, directory, mode='plain', flags=(), count=MEMBERS):
+    def __init__(self, binary: str, directory: str, mode: str = 'plain', flags: Iterable[str] = (),
+                 count: int = MEMBERS) -> None:
         self.binary, self.directory, self.mode, self.flags = binary, directory, mode, list(flags)
         self.names = [f'm{number}' for number in range(1, count + 1)]
-        self.processes = {}
+        self.processes: dict[int | str, subprocess.Popen[bytes]] = {}
         os.makedirs(directory, exist_ok=True)
         if mode != 'plain':
             certificates(directory)
 
-    def file(self, name):
+    def file(self, name: str) -> str:
         """Path of a file in the cluster's directory."""
         return os.path.join(self.directory, name)
 
-    def client_url(self, at):
+    def client_url(self, at: int) -> str:
         """Client URL of a member."""
         scheme = 'http' if self.mode == 'plain' else 'https'
         return f'{scheme}://127.0.0.1:{CLIENT_PORT + 10 * at}'
 
-    def peer_url(self, at):
+    def peer_url(self, at: int) -> str:
         """Peer URL of a member."""
         scheme = 'http' if self.mode == 'plain' else 'https'
         return f'{scheme}://127.0.0.1:{CLIENT_PORT + 10 * at + 1}'
 
-    def endpoints(self):
+    def endpoints(self) -> str:
         """Client URLs of all members."""
         return ','.join(self.client_url(at) for at in range(len(self.names)))
 
-    def arguments(self, at):
+    def arguments(self, at: int) -> list[str]:
         """Command line of a member."""
         initial = ','.join(f'{name}={self.peer_url(n)}' for n, name in enumerate(self.names))
         arguments = [
@@ -63,11 +68,11 @@ class Members:
             arguments += ['--trusted-ca-file', self.file('ca.crt'), '--client-cert-auth']
         return arguments + self.flags
 
-    def boot(self, at):
+    def boot(self, at: int) -> None:
         """Starts a member on its existing data."""
         self.spawn(at, self.names[at], self.arguments(at))
 
-    def boot_another(self, name, client, peer, advertised):
+    def boot_another(self, name: str, client: str, peer: str, advertised: str) -> None:
         """Starts an additional member, which the cluster must know already; without TLS."""
         initial = ','.join(f'{name}={self.peer_url(n)}' for n, name in enumerate(self.names))
         self.spawn(name, name, [
@@ -76,13 +81,14 @@ class Members:
             '--initial-cluster', f'{initial},{name}={advertised}', '--initial-cluster-token', 'clients',
             '--initial-cluster-state', 'existing', *self.flags])
 
-    def spawn(self, key, name, arguments):
+    def spawn(self, key: int | str, name: str, arguments: list[str]) -> None:
         """Starts a process that writes to NAME.log."""
         with open(self.file(f'{name}.log'), 'ab') as log:
             self.processes[key] = subprocess.Popen(
                 arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
-    def ask(self, path, body=None, at=0, user=None):
+    def ask(self, path: str, body: dict[str, Any] | None = None, at: int = 0,
+            user: tuple[str, str] | None = None) -> dict[str, Any]:
         """Sends a request to a member's JSON gateway, with the credentials (name, password) if given."""
         request = urllib.request.Request(f'{self.client_url(at)}/v3/{path}', json.dumps(body or {}).encode())
         if user:
@@ -91,7 +97,7 @@ class Members:
         with self.open(request, 30) as answer:
             return json.load(answer)
 
-    def open(self, request, timeout):
+    def open(self, request: urllib.request.Request | str, timeout: float) -> HTTPResponse:
         """Sends an HTTP request to a member, with a client certificate in mode mtls."""
         context = None
         if self.mode != 'plain':
@@ -99,7 +105,7 @@ class Members:
             context.load_cert_chain(self.file('client.crt'), self.file('client.key'))
         return urllib.request.urlopen(request, timeout=timeout, context=context)
 
-    def start(self):
+    def start(self) -> Self:
         """Starts all members and waits until they are healthy."""
         for at in range(len(self.names)):
             self.boot(at)
@@ -107,11 +113,11 @@ class Members:
             self.wait(at)
         return self
 
-    def wait(self, at):
+    def wait(self, at: int) -> None:
         """Waits until a member is healthy."""
         until(f'{self.names[at]} serves', lambda: self.healthy(at), lambda: self.alive(at))
 
-    def healthy(self, at):
+    def healthy(self, at: int) -> bool:
         """Whether a member reports that it is healthy."""
         try:
             with self.open(self.client_url(at) + '/health', 2) as answer:
@@ -119,18 +125,18 @@ class Members:
         except OSError:
             return False
 
-    def alive(self, at):
+    def alive(self, at: int) -> None:
         """Fails if a member has exited."""
         code = self.processes[at].poll()
         if code is not None:
             raise AssertionError(f'{self.names[at]} ended with {code}:\n{self.logs()}')
 
-    def kill(self, at):
+    def kill(self, at: int) -> None:
         """Kills a member with SIGKILL."""
         self.processes[at].kill()
         self.processes.pop(at).wait()
 
-    def stop(self):
+    def stop(self) -> dict[int | str, int]:
         """Terminates all members; kills those that don't exit in time."""
         for process in self.processes.values():
             process.send_signal(signal.SIGCONT)
@@ -145,7 +151,7 @@ class Members:
         self.processes.clear()
         return ended
 
-    def logs(self, lines=12):
+    def logs(self, lines: int = 12) -> str:
         """Last lines of the members' logs."""
         text = []
         for name in self.names:
@@ -156,14 +162,15 @@ class Members:
                 pass
         return '\n'.join(text)
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         return self.start()
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
 
-def until(what, holds, check=lambda: None, patience=PATIENCE):
+def until(what: str, holds: Callable[[], T | None], check: Callable[[], None] = lambda: None,
+          patience: float = PATIENCE, interval: float = 0.1) -> T:
     """Waits until `holds` returns a true value, and returns it."""
     end = time.monotonic() + patience
     while True:
@@ -173,10 +180,10 @@ def until(what, holds, check=lambda: None, patience=PATIENCE):
         check()
         if time.monotonic() > end:
             raise AssertionError(f'not within {patience} s: {what}')
-        time.sleep(0.1)
+        time.sleep(interval)
 
 
-def install(programs):
+def install(programs: dict[str, str]) -> str | None:
     """Installs the Debian packages of missing programs; returns what could not be installed."""
     missing = [package for program, package in programs.items() if not shutil.which(program)]
     if not missing:
@@ -189,12 +196,12 @@ def install(programs):
     return None
 
 
-def certificates(directory):
+def certificates(directory: str) -> None:
     """Creates a CA, a server certificate for loopback, and client certificates for `client` and `root`."""
-    def openssl(*arguments):
+    def openssl(*arguments: str) -> None:
         subprocess.run(['openssl', *arguments], check=True, cwd=directory, capture_output=True)
 
-    def key(name):
+    def key(name: str) -> None:
         openssl('ecparam', '-name', 'prime256v1', '-genkey', '-noout', '-out', f'{name}.key')
     key('ca')
     openssl('req', '-x509', '-new', '-key', 'ca.key', '-subj', '/CN=clients', '-days', '2', '-out', 'ca.crt')

@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 PROGRAMS = {
     'etcdctl': 'etcdctl: its whole command set, compared with what a real etcd says',
@@ -25,9 +26,11 @@ PROGRAMS = {
     'etcd_tests': "etcd's end-to-end tests",
     'patroni': 'Patroni and PostgreSQL: who leads when something dies',
     'coredns': 'the DNS tests of the suite with CoreDNS',
-    'metrics_server': 'metrics-server: kubectl top',
+    'metrics_server': 'metrics-server: kubectl top and an autoscaled Deployment',
     'envtest': "an operator's tests with controller-runtime's envtest",
     'csi': 'external-attacher and a CSI driver on our nodes',
+    'cert_manager': 'cert-manager: certificates, its webhook and its cainjector',
+    'prometheus_operator': 'prometheus-operator: a Prometheus that scrapes it',
     'helm': 'Helm 4: a chart with definitions and hooks',
     'gateway_api': 'definitions and policy of the Gateway API, with its examples',
     'traefik': 'Traefik as a controller of the Gateway API',
@@ -43,11 +46,11 @@ QUICK = ['etcdctl']
 class Context:
     """Arguments of a program: the binary under the name `etcd`, a directory, the cache, and the command line."""
 
-    def __init__(self, binary, directory, cache, arguments):
+    def __init__(self, binary: str, directory: str, cache: str, arguments: argparse.Namespace) -> None:
         self.binary, self.directory, self.cache, self.arguments = binary, directory, cache, arguments
 
 
-def find_binary(given):
+def find_binary(given: str | None) -> str:
     """Path of the binary under test."""
     target = os.environ.get('CARGO_TARGET_DIR') or os.path.expanduser('~/.cache/trireme/target')
     binary = given or os.environ.get('TRIREME') or os.path.join(target, 'debug', 'trireme')
@@ -56,7 +59,7 @@ def find_binary(given):
     return os.path.abspath(binary)
 
 
-def enter_namespaces(arguments):
+def enter_namespaces(arguments: list[str]) -> int:
     """Runs this file again in new namespaces; returns its exit code."""
     command = ['unshare', '--net', '--pid', '--mount', '--fork', '--mount-proc', '--kill-child=KILL']
     if os.geteuid() != 0:
@@ -65,7 +68,7 @@ def enter_namespaces(arguments):
     return subprocess.run(command + inside).returncode
 
 
-def first_process(program):
+def first_process(program: Callable[[], int]) -> int:
     """Runs a program as process 1 of its namespace, which also reaps orphaned processes."""
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
     child = os.fork()
@@ -77,7 +80,7 @@ def first_process(program):
             return os.waitstatus_to_exitcode(status)
 
 
-def run_one(name, binary, cache, arguments):
+def run_one(name: str, binary: str, cache: str, arguments: argparse.Namespace) -> int:
     """Runs one program inside the namespaces."""
     directory = tempfile.mkdtemp(prefix=f'trireme-clients-{name}-')
     etcd = os.path.join(directory, 'bin', 'etcd')
@@ -99,7 +102,7 @@ def run_one(name, binary, cache, arguments):
     return 1 if failed or not passed else 0
 
 
-def main():
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--inside', action='store_true', help=argparse.SUPPRESS)
     parser.add_argument('--quick', action='store_true', help='only programs without large downloads')
@@ -109,6 +112,7 @@ def main():
     parser.add_argument('--continue', action='store_true', dest='keep',
                         help='conformance: only tests that have not passed')
     parser.add_argument('--minutes', type=int, default=240, help='conformance: stop after this time')
+    parser.add_argument('--processes', type=int, default=4, help='conformance: tests that run at the same time')
     parser.add_argument('programs', nargs='*')
     arguments = parser.parse_args()
     unknown = [name for name in arguments.programs if name not in PROGRAMS]
@@ -123,7 +127,7 @@ def main():
     if arguments.inside:
         name = arguments.programs[0]
         return first_process(lambda: run_one(name, binary, cache, arguments))
-    failed = []
+    failed: list[str] = []
     for name in arguments.programs or (QUICK if arguments.quick else PROGRAMS):
         print(f'==> {PROGRAMS[name]}', flush=True)
         missing = importlib.import_module(name).prepare(cache)
@@ -135,6 +139,7 @@ def main():
         flags = [f'--{flag}' for flag in ('record', 'quick') if getattr(arguments, flag)]
         flags += ['--continue'] if arguments.keep else []
         flags += ['--minutes', str(arguments.minutes), '--binary', binary, '--filter', arguments.filter]
+        flags += ['--processes', str(arguments.processes)]
         status = enter_namespaces([*flags, name])
         failed += [name] if status else []
     if failed:
