@@ -187,9 +187,10 @@ impl Apply<'_> {
         object: &'v Value,
         api_version: &str,
     ) -> Option<(Cow<'v, Value>, Shape<'_>)> {
-        if api_version == self.api_version
-            && object.get("apiVersion").is_none_or(|own| own == api_version)
-        {
+        let is_same = api_version == self.api_version
+            && object.get("apiVersion").is_none_or(|own| own == api_version);
+        // Built-in kinds are pruned by field names: upstream keeps their fields that another version names differently.
+        if is_same || self.ty.name().starts_with("io.k8s.api.") {
             return Some((Cow::Borrowed(object), Shape::Known(self.ty)));
         }
         let (object, ty) = self.convert.convert(object, api_version)?;
