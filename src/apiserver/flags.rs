@@ -199,10 +199,7 @@ impl ApiFlags {
 
     /// Disabled admission plugins; an error if an unsupported one is to be enabled.
     fn disabled_admission_plugins(&self) -> Result<Vec<String>> {
-        let is_known = |name: &str| {
-            name == QUOTA_PLUGIN
-                || server::admission::PLUGINS.iter().any(|(known, _)| *known == name)
-        };
+        let is_known = |name: &str| name == QUOTA_PLUGIN || server::is_admission_plugin(name);
         let enabled = &self.enable_admission_plugins;
         if let Some(unknown) = enabled.iter().find(|name| !is_known(name)) {
             bail!("--enable-admission-plugins: {unknown} is not supported");

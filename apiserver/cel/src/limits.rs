@@ -25,14 +25,8 @@ pub const PER_CALL: u64 = 1_000_000;
 pub const PER_REQUEST: u64 = 10_000_000;
 /// Cost limit per request for the match conditions of a webhook or policy binding.
 pub const MATCH_CONDITIONS: u64 = 2_500_000;
-/// Estimated cost limit of a rule in a CustomResourceDefinition.
-pub const ESTIMATED_PER_RULE: u64 = 10_000_000;
-/// Estimated cost limit of all rules in a CustomResourceDefinition.
-pub const ESTIMATED_PER_DEFINITION: u64 = 100_000_000;
 /// Cost limit of a device selector, estimated and actual.
 pub const DEVICE_SELECTOR: u64 = 1_000_000;
-/// Maximum length in bytes of the result of a `messageExpression`.
-pub const MESSAGE_SIZE: usize = 5 * 1024;
 /// Request size in bytes that estimates assume.
 pub const REQUEST_SIZE: u64 = 3 * 1024 * 1024;
 

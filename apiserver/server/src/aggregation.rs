@@ -7,13 +7,13 @@
 
 mod authentication_trust;
 mod availability;
-pub mod documents;
-pub mod front_proxy;
-pub mod openapi;
-pub mod proxy;
+pub(crate) mod documents;
+pub(crate) mod front_proxy;
+pub(crate) mod openapi;
+pub(crate) mod proxy;
 mod registry;
 
-pub use self::registry::{Registry, Service};
+pub(crate) use self::registry::{Registry, Service};
 
 /// API group of APIServices.
 pub(crate) const GROUP: &str = "apiregistration.k8s.io";

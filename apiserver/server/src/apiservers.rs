@@ -36,12 +36,12 @@ const NAME: &str = "kubernetes";
 const NAMESPACE: &str = "default";
 
 /// Cluster IP of the Service `default/kubernetes`: the first address of the Service range.
-pub fn service_address(config: &Config) -> IpAddr {
+pub(crate) fn service_address(config: &Config) -> IpAddr {
     first_address(config.service_cidr)
 }
 
 /// Sets cluster IP and target port of this cluster in the bootstrap Service.
-pub fn service(config: &Config, object: &mut Value) {
+pub(crate) fn service(config: &Config, object: &mut Value) {
     let ip = service_address(config).to_string();
     let family = if ip.contains(':') { "IPv6" } else { "IPv4" };
     fields::set(object, "/spec/clusterIP", ip.as_str());
@@ -86,7 +86,7 @@ impl Follower for Feed {
 }
 
 /// Registers this replica and updates the Service's endpoints until shutdown.
-pub async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<Server>) {
     let registered = Arc::<Registered>::default();
     let feed = Feed(registered.clone());
     let storage = server.storage.clone();

@@ -17,14 +17,14 @@
 //! Each [backend](backend) delivers events in one of upstream's modes: requests wait for `blocking` backends; `batch`
 //! backends have a queue, and events that find it full are lost and counted in `apiserver_audit_error_total`.
 
-pub mod backend;
+pub(crate) mod backend;
 pub mod config;
 mod event;
-pub mod log;
+pub(crate) mod log;
 mod metrics;
-pub mod policy;
+pub(crate) mod policy;
 mod trail;
-pub mod webhook;
+pub(crate) mod webhook;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ use self::policy::Policy;
 use crate::error::Error;
 
 pub use self::config::Config;
-pub use self::trail::{
+pub(crate) use self::trail::{
     Trail, annotate, authorized, constraint, current, impersonated, is_at, observe, panicked,
     received, request, request_body, response, status,
 };
@@ -44,14 +44,14 @@ pub use self::trail::{
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Policy and backends.
-pub struct Audit {
+pub(crate) struct Audit {
     policy: Policy,
     backends: Vec<Backend>,
 }
 
 impl Audit {
     /// Loads the policy and starts the backends; `None` without a policy or without a backend.
-    pub fn start(config: &Config) -> Result<Option<Arc<Self>>, Error> {
+    pub(crate) fn start(config: &Config) -> Result<Option<Arc<Self>>, Error> {
         let Some(path) = &config.policy_file else { return Ok(None) };
         let failed = |text: String| Error::Audit(text);
         let policy = Policy::load(path)
@@ -83,7 +83,7 @@ impl Audit {
     }
 
     /// Delivers all queued events, within [`DRAIN_TIMEOUT`].
-    pub async fn flush(&self) {
+    pub(crate) async fn flush(&self) {
         let flushing = futures::future::join_all(self.backends.iter().map(Backend::flush));
         if tokio::time::timeout(DRAIN_TIMEOUT, flushing).await.is_err() {
             tracing::warn!("audit events not delivered before shutdown");

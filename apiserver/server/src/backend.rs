@@ -5,9 +5,9 @@
 //! through the agent of its node, which pipes bytes into it ([`pipe`]). Connections are TLS with HTTP/1.1 and are kept
 //! for later requests ([`pool`]), because webhooks run at every write.
 
-pub mod pipe;
-pub mod pool;
-pub mod service;
+pub(crate) mod pipe;
+pub(crate) mod pool;
+pub(crate) mod service;
 
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
@@ -22,18 +22,18 @@ use tokio_rustls::rustls::ClientConfig;
 
 use crate::server::Server;
 
-pub use self::pool::Pool;
+pub(crate) use self::pool::Pool;
 
 /// Time to open a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes in both directions.
-pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// Place of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Place {
+pub(crate) enum Place {
     /// A host, by name or address.
     Host { host: String, port: u16 },
     /// A port of a Service.
@@ -42,7 +42,7 @@ pub enum Place {
 
 /// A server that is called over TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Backend {
+pub(crate) struct Backend {
     pub place: Place,
     /// Authorities of its certificate as PEM; the system's when there are none.
     pub ca: Bytes,
@@ -54,7 +54,7 @@ pub struct Backend {
 
 /// Reason why a backend gave no response.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{0}")]
     Url(String),
     #[error("service {0:?} not found")]
@@ -81,7 +81,7 @@ pub enum Error {
 
 impl Backend {
     /// Reads the client configuration of a webhook: `url` or `service`, with `caBundle`. Returns the path too.
-    pub fn from_client_config(config: &serde_json::Value) -> Result<(Self, String), Error> {
+    pub(crate) fn from_client_config(config: &serde_json::Value) -> Result<(Self, String), Error> {
         use base64::Engine;
         let bundle = api::fields::text(config, "/caBundle");
         let ca = base64::engine::general_purpose::STANDARD.decode(bundle);
@@ -109,7 +109,7 @@ impl Backend {
     }
 
     /// Name that the backend's certificate must have; also the `Host` header.
-    pub fn server_name(&self) -> String {
+    pub(crate) fn server_name(&self) -> String {
         match &self.place {
             Place::Host { host, .. } => host.clone(),
             Place::Service { namespace, name, .. } => format!("{name}.{namespace}.svc"),
@@ -117,7 +117,7 @@ impl Backend {
     }
 
     /// Name and port, as in URLs.
-    pub fn authority(&self) -> String {
+    pub(crate) fn authority(&self) -> String {
         let (Place::Host { port, .. } | Place::Service { port, .. }) = &self.place;
         format!("{}:{port}", self.server_name())
     }
@@ -158,7 +158,7 @@ impl Backend {
 }
 
 /// Completes a TLS handshake without verifying the certificate.
-pub async fn unverified(io: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
+pub(crate) async fn unverified(io: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
     let config = Arc::new(stdx::tls::unverified::config(&["http/1.1"]));
     let name = ServerName::from(IpAddr::from([0, 0, 0, 0]));
     let secured = TlsConnector::from(config).connect(name, io).await;
@@ -166,7 +166,7 @@ pub async fn unverified(io: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
 }
 
 /// Opens a TCP connection.
-pub async fn tcp(host: &str, port: u16) -> Result<Box<dyn Io>, Error> {
+pub(crate) async fn tcp(host: &str, port: u16) -> Result<Box<dyn Io>, Error> {
     let address =
         || if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await;
@@ -200,7 +200,7 @@ fn reason(error: &std::io::Error) -> String {
 }
 
 /// Speaks HTTP/1.1 over a connection.
-pub async fn handshake(
+pub(crate) async fn handshake(
     io: Box<dyn Io>,
 ) -> Result<hyper::client::conn::http1::SendRequest<stdx::serve::Body>, Error> {
     let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(io)).await?;

@@ -33,7 +33,7 @@ const FLOW_CONTROL_MANAGERS: [&str; 2] = [
 ];
 
 /// Writes missing objects and retries until that succeeds.
-pub async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<Server>) {
     let shutdown = server.shutdown.clone();
     loop {
         match shutdown.guard(write_missing(&server)).await {

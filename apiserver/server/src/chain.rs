@@ -3,7 +3,7 @@
 
 mod body;
 
-pub use body::read;
+pub(crate) use body::read;
 
 use api::status::Status;
 use bytes::Bytes;
@@ -36,7 +36,7 @@ const LARGE_BODY_BYTES: usize = 64 << 10;
 const AUDIT_ID: &str = "audit-id";
 
 /// Request before authentication.
-pub struct Incoming {
+pub(crate) struct Incoming {
     /// Method, URI, headers and extensions of the connection.
     pub parts: Parts,
     pub body: Body,
@@ -47,7 +47,7 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    pub fn from_connection(peer: PeerInfo, request: Request<hyper::body::Incoming>) -> Self {
+    pub(crate) fn from_connection(peer: PeerInfo, request: Request<hyper::body::Incoming>) -> Self {
         let (mut parts, body) = request.into_parts();
         // Sessions belong to processes: only a call from inside can bind a Lease to this one.
         parts.headers.remove(client::SESSION);
@@ -55,7 +55,7 @@ impl Incoming {
         Self { parts, body, peer, identity: None }
     }
 
-    pub fn local(identity: UserInfo, request: Request<Bytes>) -> Self {
+    pub(crate) fn local(identity: UserInfo, request: Request<Bytes>) -> Self {
         let (parts, body) = request.into_parts();
         let body = stdx::serve::full(body);
         Self { parts, body, peer: PeerInfo::default(), identity: Some(identity) }
@@ -63,7 +63,7 @@ impl Incoming {
 }
 
 /// Serves a request.
-pub async fn serve(server: Arc<Server>, request: Incoming) -> Response<Body> {
+pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Body> {
     let started = Instant::now();
     let audit_id = audit_id(&request.parts.headers);
     let uri = &request.parts.uri;
@@ -208,7 +208,7 @@ fn local_token_ignored(parts: &Parts, user: Result<&UserInfo, &Status>) -> bool 
 }
 
 /// Authenticated request.
-pub struct Authenticated {
+pub(crate) struct Authenticated {
     /// Method, URI, headers and extensions of the connection.
     pub parts: Parts,
     pub body: Body,
@@ -473,6 +473,6 @@ fn not_supported(kind: &crate::kind::Kind, verb: Verb) -> Status {
 }
 
 /// 404 for an unknown path in a served group.
-pub fn no_such_resource() -> Status {
+pub(crate) fn no_such_resource() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource")
 }

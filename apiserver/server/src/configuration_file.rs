@@ -7,24 +7,24 @@ use serde_ignored::Path;
 use serde_json::Value;
 
 /// API group of configuration files other than audit policies.
-pub const GROUP: &str = "apiserver.config.k8s.io";
+pub(crate) const GROUP: &str = "apiserver.config.k8s.io";
 
 /// Kind of a file and its accepted versions, whose fields are the same.
 #[derive(Debug, Clone, Copy)]
-pub struct Kind {
+pub(crate) struct Kind {
     pub group: &'static str,
     pub versions: &'static [&'static str],
     pub kind: &'static str,
 }
 
 /// Decodes a file; unknown and duplicate fields are errors.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8], kind: Kind) -> Result<T, String> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], kind: Kind) -> Result<T, String> {
     let (decoded, problems) = decode_lenient(bytes, kind)?;
     if problems.is_empty() { Ok(decoded) } else { Err(strict_error(&problems)) }
 }
 
 /// Decodes a file. Also returns errors about unknown and duplicate fields.
-pub fn decode_lenient<T: DeserializeOwned>(
+pub(crate) fn decode_lenient<T: DeserializeOwned>(
     bytes: &[u8],
     kind: Kind,
 ) -> Result<(T, Vec<String>), String> {
@@ -41,7 +41,7 @@ pub fn decode_lenient<T: DeserializeOwned>(
 }
 
 /// Error text for unknown and duplicate fields.
-pub fn strict_error(problems: &[String]) -> String {
+pub(crate) fn strict_error(problems: &[String]) -> String {
     format!("strict decoding error: {}", problems.join(", "))
 }
 

@@ -1,6 +1,6 @@
 //! Conversion of objects between the versions in which their kind is served.
 
-pub mod autoscaler;
+pub(crate) mod autoscaler;
 mod versions;
 
 use api::facts::{Gvk, Ty, registry, split_api_version};
@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
 
-pub use self::versions::Versions;
+pub(crate) use self::versions::Versions;
 use crate::document;
 use crate::fields;
 use crate::kind::Kind;
@@ -18,7 +18,7 @@ use crate::kinds;
 
 /// Conversion of stored objects to the versions in which a kind is served.
 #[async_trait]
-pub trait Converter: Send + Sync {
+pub(crate) trait Converter: Send + Sync {
     /// Whether stored bytes need no conversion to the kind's version.
     fn is_current(&self, kind: &Kind, stored: &[u8], revision: i64) -> bool;
 
@@ -42,7 +42,7 @@ pub trait Converter: Send + Sync {
 }
 
 /// Converts stored objects, each with its revision, to the kind's version; skips those already in it.
-pub async fn to_version(kind: &Kind, items: &mut [(Bytes, i64)]) -> Result<(), Status> {
+pub(crate) async fn to_version(kind: &Kind, items: &mut [(Bytes, i64)]) -> Result<(), Status> {
     let Some(converter) = &kind.converter else { return Ok(()) };
     let outdated = |(value, revision): &(Bytes, i64)| !converter.is_current(kind, value, *revision);
     let places: Vec<usize> = (0..items.len()).filter(|at| outdated(&items[*at])).collect();
@@ -60,7 +60,7 @@ pub async fn to_version(kind: &Kind, items: &mut [(Bytes, i64)]) -> Result<(), S
 }
 
 /// Converts one object to a version of its kind.
-pub async fn object_to(kind: &Kind, object: Value) -> Result<Value, Status> {
+pub(crate) async fn object_to(kind: &Kind, object: Value) -> Result<Value, Status> {
     let Some(converter) = &kind.converter else { return Ok(object) };
     let mut converted = converter.convert(kind, vec![object]).await?;
     converted.pop().ok_or_else(|| Status::internal("conversion returned no object"))
@@ -81,7 +81,7 @@ impl Converter for BuiltIn {
 }
 
 /// Converts an object of a built-in kind.
-pub fn convert(object: Value, wanted: Gvk<'_>) -> Value {
+pub(crate) fn convert(object: Value, wanted: Gvk<'_>) -> Value {
     match kinds::strategy(wanted).rules().convert {
         Some(convert) if fields::text(&object, "/apiVersion") != wanted.api_version() => {
             convert(object, wanted)
@@ -92,7 +92,7 @@ pub fn convert(object: Value, wanted: Gvk<'_>) -> Value {
 
 /// Converts an object to the version of a managed fields entry and returns its type there; `None` if it can't be
 /// converted. Events of the core group and of `events.k8s.io` don't count as versions of each other.
-pub fn in_version(object: &Value, api_version: &str) -> Option<(Value, Ty<'static>)> {
+pub(crate) fn in_version(object: &Value, api_version: &str) -> Option<(Value, Ty<'static>)> {
     let kind = fields::text(object, "/kind");
     let (group, version) = split_api_version(api_version);
     let (own, _) = split_api_version(fields::text(object, "/apiVersion"));
@@ -106,7 +106,7 @@ const VERSION_ANNOTATIONS: [&str; 2] =
     ["autoscaling.alpha.kubernetes.io/", "deprecated.daemonset.template.generation"];
 
 /// Removes the annotations that hold fields of another version.
-pub fn without_stand_ins(mut object: Value) -> Value {
+pub(crate) fn without_stand_ins(mut object: Value) -> Value {
     let path = "/metadata/annotations";
     let annotations = object.pointer_mut(path).and_then(Value::as_object_mut);
     if let Some(annotations) = annotations {

@@ -16,7 +16,7 @@
 
 mod controller;
 mod converter;
-pub mod documents;
+pub(crate) mod documents;
 mod registry;
 mod strategy;
 
@@ -29,25 +29,25 @@ use stdx::Shutdown;
 
 use crate::storage::Compare;
 
-pub use self::controller::CLEANUP_FINALIZER;
-pub use self::registry::Registry;
+pub(crate) use self::controller::CLEANUP_FINALIZER;
+pub(crate) use self::registry::Registry;
 
 /// Reason of the status that makes a request run again.
 const DEFINITION_CHANGED: &str = "DefinitionChanged";
 
 /// Status of a write that was checked by a definition which has changed since. Clients don't see it: the request runs again.
-pub fn definition_changed() -> Status {
+pub(crate) fn definition_changed() -> Status {
     Status::new(409, DEFINITION_CHANGED, "the definition of the resource has changed")
 }
 
 /// Whether a request has to run again with the present definition.
-pub fn is_outdated(status: &Status) -> bool {
+pub(crate) fn is_outdated(status: &Status) -> bool {
     status.reason == DEFINITION_CHANGED
 }
 
 /// Definition and version behind a custom kind.
 #[derive(Clone)]
-pub struct CustomKind {
+pub(crate) struct CustomKind {
     pub definition: Arc<Definition>,
     /// Index of the version in the definition.
     version: usize,
@@ -61,17 +61,17 @@ pub struct CustomKind {
 
 impl CustomKind {
     /// The version that serves the kind.
-    pub fn version(&self) -> &Version {
+    pub(crate) fn version(&self) -> &Version {
         &self.definition.versions[self.version]
     }
 
     /// Type of the objects.
-    pub fn ty(&self) -> Ty<'_> {
+    pub(crate) fn ty(&self) -> Ty<'_> {
         self.definition.ty(&self.version().name).expect("a version has a type")
     }
 
     /// Condition for writes: the definition has not changed since it was compiled.
-    pub fn guard(&self) -> Compare {
+    pub(crate) fn guard(&self) -> Compare {
         Compare::Revision(self.source.0.clone(), self.source.1)
     }
 }

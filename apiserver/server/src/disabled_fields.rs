@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Removes fields, given as JSON pointers in which `*` matches all items or entries.
-pub fn remove(paths: &[&str], object: &mut Value) {
+pub(crate) fn remove(paths: &[&str], object: &mut Value) {
     for path in paths {
         remove_at(object, &path[1..]);
     }
@@ -45,7 +45,7 @@ const VOLUME: [&str; 14] = [
 ];
 
 /// Removes disabled fields of the PodSpec at a JSON pointer.
-pub fn remove_from_pod(object: &mut Value, pointer: &str) {
+pub(crate) fn remove_from_pod(object: &mut Value, pointer: &str) {
     let Some(spec) = object.pointer_mut(pointer) else { return };
     POD.iter().for_each(|path| remove_at(spec, path));
     let groups: [(&str, &[&str]); 4] = [

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const METADATA: &[u8] = b"\"metadata\":{";
 
 /// Encodes an object for the store.
-pub fn encode(object: &Value) -> Bytes {
+pub(crate) fn encode(object: &Value) -> Bytes {
     let mut out = Vec::with_capacity(512);
     let empty = serde_json::Map::new();
     let object = object.as_object().unwrap_or(&empty);
@@ -54,7 +54,7 @@ fn write(out: &mut Vec<u8>, value: &Value) {
 }
 
 /// Whether stored bytes have this kind and apiVersion.
-pub fn is_in_version(stored: &[u8], kind: &str, api_version: &str) -> bool {
+pub(crate) fn is_in_version(stored: &[u8], kind: &str, api_version: &str) -> bool {
     let head: [&[u8]; 5] =
         [b"{\"kind\":\"", kind.as_bytes(), b"\",\"apiVersion\":\"", api_version.as_bytes(), b"\","];
     let mut rest = stored;
@@ -74,14 +74,14 @@ fn metadata_at(stored: &[u8]) -> usize {
 }
 
 /// Returns the stored JSON with its resourceVersion.
-pub fn with_revision(stored: &[u8], revision: i64) -> Bytes {
+pub(crate) fn with_revision(stored: &[u8], revision: i64) -> Bytes {
     let mut out = BytesMut::with_capacity(stored.len() + 48);
     append(&mut out, stored, revision);
     out.freeze()
 }
 
 /// Appends the stored JSON with its resourceVersion.
-pub fn append(out: &mut BytesMut, stored: &[u8], revision: i64) {
+pub(crate) fn append(out: &mut BytesMut, stored: &[u8], revision: i64) {
     let at = metadata_at(stored);
     out.put_slice(&stored[..at]);
     put_revision(out, stored, at, revision);
@@ -89,7 +89,7 @@ pub fn append(out: &mut BytesMut, stored: &[u8], revision: i64) {
 }
 
 /// Appends the stored JSON as an item of a list, which has no kind and apiVersion.
-pub fn append_item(out: &mut BytesMut, stored: &[u8], revision: i64) {
+pub(crate) fn append_item(out: &mut BytesMut, stored: &[u8], revision: i64) {
     let at = metadata_at(stored);
     out.put_u8(b'{');
     out.put_slice(METADATA);
@@ -104,31 +104,29 @@ fn put_revision(out: &mut BytesMut, stored: &[u8], at: usize, revision: i64) {
 }
 
 /// Parses a stored object and sets its resourceVersion.
-pub fn decode(stored: &[u8], revision: i64) -> Result<Value, serde_json::Error> {
+pub(crate) fn decode(stored: &[u8], revision: i64) -> Result<Value, serde_json::Error> {
     let mut object: Value = serde_json::from_slice(stored)?;
     set_revision(&mut object, revision);
     Ok(object)
 }
 
 /// Sets `metadata.resourceVersion`.
-pub fn set_revision(object: &mut Value, revision: i64) {
+pub(crate) fn set_revision(object: &mut Value, revision: i64) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.insert("resourceVersion".into(), Value::from(revision.to_string()));
     }
 }
 
-/// Names, labels and apiVersion of a stored object, parsed without the rest.
+/// Names and labels of a stored object, parsed without the rest.
 #[derive(Debug, Default, Deserialize)]
-pub struct Head<'a> {
+pub(crate) struct Head<'a> {
     #[serde(borrow, default)]
     pub metadata: HeadMeta<'a>,
-    #[serde(borrow, default, rename = "apiVersion")]
-    pub api_version: Cow<'a, str>,
 }
 
 /// Metadata of a [`Head`].
 #[derive(Debug, Default, Deserialize)]
-pub struct HeadMeta<'a> {
+pub(crate) struct HeadMeta<'a> {
     #[serde(borrow, default)]
     pub name: Cow<'a, str>,
     #[serde(borrow, default)]
@@ -138,7 +136,7 @@ pub struct HeadMeta<'a> {
 }
 
 /// Parses the head of a stored object.
-pub fn head(stored: &[u8]) -> Result<Head<'_>, serde_json::Error> {
+pub(crate) fn head(stored: &[u8]) -> Result<Head<'_>, serde_json::Error> {
     serde_json::from_slice(stored)
 }
 
@@ -161,6 +159,6 @@ mod tests {
         assert_eq!(item["metadata"], object["metadata"]);
         assert!(item.get("kind").is_none());
         let head = head(&stored).expect("JSON");
-        assert_eq!((&*head.metadata.name, &*head.api_version), ("a", "v1"));
+        assert_eq!(head.metadata.name, "a");
     }
 }

@@ -9,12 +9,12 @@ use http::HeaderMap;
 use crate::storage::{Compare, keys};
 
 /// Value of the fence key during a holder's term.
-pub fn term(holder: &str, transitions: i64) -> String {
+pub(crate) fn term(holder: &str, transitions: i64) -> String {
     format!("{holder};{transitions}")
 }
 
 /// Comparison for the fence of a request.
-pub fn compare(headers: &HeaderMap) -> Result<Option<Compare>, Status> {
+pub(crate) fn compare(headers: &HeaderMap) -> Result<Option<Compare>, Status> {
     let Some(value) = headers.get(FENCE) else { return Ok(None) };
     let bad =
         || Status::bad_request("Trireme-Fence must be <namespace>/<name>;<holder>;<transitions>");
@@ -27,7 +27,7 @@ pub fn compare(headers: &HeaderMap) -> Result<Option<Compare>, Status> {
 }
 
 /// Error for a write whose fence is outdated.
-pub fn broken(headers: &HeaderMap) -> Status {
+pub(crate) fn broken(headers: &HeaderMap) -> Status {
     let text = headers.get(FENCE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let lease = text.split(';').next().unwrap_or_default();
     let message = format!("the lease {lease} is no longer held in the term that this write names");

@@ -41,12 +41,12 @@ use crate::request_info::{RequestInfo, Verb};
 use crate::server::Server;
 use crate::storage;
 
-pub use self::debug::page;
+pub(crate) use self::debug::page;
 
 const FLOW_SCHEMA_HEADER: &str = "x-kubernetes-pf-flowschema-uid";
 const PRIORITY_LEVEL_HEADER: &str = "x-kubernetes-pf-prioritylevel-uid";
 
-pub struct FlowControl {
+pub(crate) struct FlowControl {
     /// Seats of all levels together.
     seats: usize,
     /// Maximum time in a queue.
@@ -63,7 +63,7 @@ pub struct FlowControl {
 }
 
 /// Seats of a request, released on drop.
-pub struct Seat {
+pub(crate) struct Seat {
     control: Arc<FlowControl>,
     schema: Arc<Schema>,
     width: usize,
@@ -83,7 +83,7 @@ impl Drop for Seat {
 }
 
 /// Result of admission.
-pub struct Ticket {
+pub(crate) struct Ticket {
     schema: Arc<Schema>,
     /// `None` if the request is rejected.
     pub seat: Option<Seat>,
@@ -91,7 +91,7 @@ pub struct Ticket {
 
 impl Ticket {
     /// Names FlowSchema and priority level in the response.
-    pub fn label(&self, response: &mut Response<Body>) {
+    pub(crate) fn label(&self, response: &mut Response<Body>) {
         let uids = [&self.schema.uid, &self.schema.level_uid];
         for (name, uid) in [FLOW_SCHEMA_HEADER, PRIORITY_LEVEL_HEADER].into_iter().zip(uids) {
             if let Ok(value) = HeaderValue::from_str(uid) {
@@ -103,7 +103,7 @@ impl Ticket {
 
 impl FlowControl {
     /// Creates flow control with the bootstrap objects' configuration.
-    pub fn new(seats: usize, request_timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(seats: usize, request_timeout: Duration) -> Arc<Self> {
         let control = Self {
             seats,
             max_wait: request_timeout / 4,
@@ -119,7 +119,7 @@ impl FlowControl {
     }
 
     /// Follows FlowSchemas and PriorityLevelConfigurations until shutdown.
-    pub fn start(self: &Arc<Self>, server: &Arc<Server>) {
+    pub(crate) fn start(self: &Arc<Self>, server: &Arc<Server>) {
         for resource in [Resource::FlowSchemas, Resource::PriorityLevels] {
             let follower = objects::Follower { control: self.clone(), resource };
             let prefix = storage::keys::prefix(&resource.folder(), None);
@@ -146,7 +146,11 @@ impl FlowControl {
     }
 
     /// Takes seats for a request, after a wait if there are none; `None` for streams, which take none.
-    pub async fn admit(self: &Arc<Self>, user: &UserInfo, info: &RequestInfo) -> Option<Ticket> {
+    pub(crate) async fn admit(
+        self: &Arc<Self>,
+        user: &UserInfo,
+        info: &RequestInfo,
+    ) -> Option<Ticket> {
         if info.long_running() && info.verb != Verb::Watch {
             return None;
         }

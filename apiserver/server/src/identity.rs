@@ -4,19 +4,19 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// Group of authenticated users.
-pub const AUTHENTICATED: &str = "system:authenticated";
+pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 /// Group of anonymous requests.
-pub const UNAUTHENTICATED: &str = "system:unauthenticated";
+pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
 /// User name of anonymous requests.
-pub const ANONYMOUS: &str = "system:anonymous";
+pub(crate) const ANONYMOUS: &str = "system:anonymous";
 /// Group whose members are always authorized.
-pub const MASTERS: &str = "system:masters";
+pub(crate) const MASTERS: &str = "system:masters";
 /// Group of node agents.
-pub const NODES: &str = "system:nodes";
+pub(crate) const NODES: &str = "system:nodes";
 /// Prefix of node agents' user names.
-pub const NODE_PREFIX: &str = "system:node:";
+pub(crate) const NODE_PREFIX: &str = "system:node:";
 /// Prefix of ServiceAccounts' user names.
-pub const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
+pub(crate) const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
 /// Authenticated or impersonated user of a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl UserInfo {
 }
 
 /// Splits a ServiceAccount's user name into namespace and name; `None` if either is invalid.
-pub fn split_account(user: &str) -> Option<(&str, &str)> {
+pub(crate) fn split_account(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix(ACCOUNT_PREFIX)?.split_once(':')?;
     let plain = |text: &str| {
         !text.is_empty()
@@ -97,7 +97,7 @@ pub fn split_account(user: &str) -> Option<(&str, &str)> {
 }
 
 /// Groups of a namespace's ServiceAccounts.
-pub fn account_groups(namespace: &str) -> Vec<String> {
+pub(crate) fn account_groups(namespace: &str) -> Vec<String> {
     vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")]
 }
 

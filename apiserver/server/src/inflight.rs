@@ -22,7 +22,7 @@ const COMPONENTS: [&str; 3] =
 const PROBES: [&str; 3] = ["healthz", "livez", "readyz"];
 
 /// Seats for read-only and mutating requests.
-pub struct Inflight {
+pub(crate) struct Inflight {
     read_only: Option<Seats>,
     mutating: Option<Seats>,
 }
@@ -37,18 +37,18 @@ struct Seats {
 
 /// Seat of a request in flight, released on drop. Exempt requests hold an empty one.
 #[derive(Debug, Default)]
-pub struct Seat {
+pub(crate) struct Seat {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Inflight {
     /// Sets the limits for read-only and mutating requests; 0 is no limit.
-    pub fn new(read_only: usize, mutating: usize) -> Self {
+    pub(crate) fn new(read_only: usize, mutating: usize) -> Self {
         Self { read_only: Seats::new(read_only), mutating: Seats::new(mutating) }
     }
 
     /// Takes a seat for a request; `None` if the limit is reached.
-    pub fn admit(&self, user: &UserInfo, info: &RequestInfo) -> Option<Seat> {
+    pub(crate) fn admit(&self, user: &UserInfo, info: &RequestInfo) -> Option<Seat> {
         if user.is_in(MASTERS) || info.long_running() || is_probe(info) {
             return Some(Seat::default());
         }

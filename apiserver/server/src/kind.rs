@@ -3,7 +3,7 @@
 use api::facts::{Gvk, Resource, Subresource, Ty, intern, registry};
 use api::patch::ResetFields;
 use serde_json::Value;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use crate::conversion::{self, Converter};
@@ -17,7 +17,7 @@ use crate::strategy::Strategy;
 type Path = (&'static str, &'static str, &'static str);
 
 /// Resource in one version of its group.
-pub struct Kind {
+pub(crate) struct Kind {
     pub resource: Resource,
     /// Key prefix of its objects.
     pub folder: String,
@@ -40,33 +40,33 @@ impl Kind {
         }
     }
 
-    pub fn ty(&self) -> Ty<'_> {
+    pub(crate) fn ty(&self) -> Ty<'_> {
         match &self.custom {
             Some(custom) => custom.ty(),
             None => registry().ty(self.resource.ty),
         }
     }
 
-    pub fn list_ty(&self) -> Option<Ty<'static>> {
+    pub(crate) fn list_ty(&self) -> Option<Ty<'static>> {
         let id = self.resource.list_ty.filter(|_| self.is_built_in());
         id.map(|id| registry().ty(id))
     }
 
     /// Whether the kind is built in. Only those have a protobuf encoding.
-    pub fn is_built_in(&self) -> bool {
+    pub(crate) fn is_built_in(&self) -> bool {
         self.custom.is_none()
     }
 
-    pub fn has_conversion_webhook(&self) -> bool {
+    pub(crate) fn has_conversion_webhook(&self) -> bool {
         self.converter.as_ref().is_some_and(|converter| converter.has_webhook())
     }
 
-    pub fn gvk(&self) -> Gvk<'static> {
+    pub(crate) fn gvk(&self) -> Gvk<'static> {
         self.resource.gvk()
     }
 
     /// This kind in another version, as a target of conversion.
-    pub fn in_version(&self, version: &str) -> Self {
+    pub(crate) fn in_version(&self, version: &str) -> Self {
         let resource = Resource { version: intern(version), ..self.resource.clone() };
         Self {
             resource,
@@ -78,21 +78,21 @@ impl Kind {
     }
 
     /// Whether this is a group's resource, in any version.
-    pub fn is(&self, group: &str, plural: &str) -> bool {
+    pub(crate) fn is(&self, group: &str, plural: &str) -> bool {
         self.resource.group == group && self.resource.plural == plural
     }
 
-    pub fn subresource(&self, name: &str) -> Option<&Subresource> {
+    pub(crate) fn subresource(&self, name: &str) -> Option<&Subresource> {
         self.resource.subresource(name)
     }
 
     /// Fields that a write through this subresource leaves unchanged, so that its manager never owns them.
-    pub fn reset_fields(&self, subresource: &request_info::Subresource) -> ResetFields {
+    pub(crate) fn reset_fields(&self, subresource: &request_info::Subresource) -> ResetFields {
         self.strategy.reset_fields(subresource, self.has_status())
     }
 
     /// Whether the kind has a `status` subresource.
-    pub fn has_status(&self) -> bool {
+    pub(crate) fn has_status(&self) -> bool {
         self.subresource("status").is_some()
     }
 
@@ -101,21 +101,18 @@ impl Kind {
     }
 }
 
-/// Kinds by path, and the served versions of each group.
+/// Kinds by path, and their groups.
 #[derive(Default)]
 struct Table {
     by_path: HashMap<Path, Arc<Kind>>,
-    versions: HashMap<&'static str, Vec<&'static str>>,
+    groups: HashSet<&'static str>,
 }
 
 impl Table {
     fn new(kinds: impl IntoIterator<Item = Arc<Kind>>) -> Self {
         let mut table = Self::default();
         for kind in kinds {
-            let versions = table.versions.entry(kind.resource.group).or_default();
-            if !versions.contains(&kind.resource.version) {
-                versions.push(kind.resource.version);
-            }
+            table.groups.insert(kind.resource.group);
             table.by_path.insert(kind.path(), kind);
         }
         table
@@ -134,56 +131,49 @@ static BUILT_IN: LazyLock<Table> = LazyLock::new(|| {
 
 /// Registry of served kinds.
 #[derive(Default)]
-pub struct Kinds {
+pub(crate) struct Kinds {
     custom: Table,
     aggregated: OnceLock<Value>,
 }
 
 impl Kinds {
     /// Registry without custom resources.
-    pub fn built_in() -> Self {
+    pub(crate) fn built_in() -> Self {
         Self::default()
     }
 
     /// Registry of built-in kinds and custom resources.
-    pub fn with_custom(custom: impl IntoIterator<Item = Arc<Kind>>) -> Self {
+    pub(crate) fn with_custom(custom: impl IntoIterator<Item = Arc<Kind>>) -> Self {
         Self { custom: Table::new(custom), aggregated: OnceLock::new() }
     }
 
     /// Finds a kind by group, version and plural name.
-    pub fn get(&self, group: &str, version: &str, plural: &str) -> Option<Arc<Kind>> {
+    pub(crate) fn get(&self, group: &str, version: &str, plural: &str) -> Option<Arc<Kind>> {
         let path = (group, version, plural);
         BUILT_IN.get(path).or_else(|| self.custom.get(path))
     }
 
-    pub fn has_group(&self, group: &str) -> bool {
-        BUILT_IN.versions.contains_key(group) || self.custom.versions.contains_key(group)
-    }
-
-    pub fn has_version(&self, group: &str, version: &str) -> bool {
-        let has = |table: &Table| {
-            table.versions.get(group).is_some_and(|versions| versions.contains(&version))
-        };
-        has(&BUILT_IN) || has(&self.custom)
+    pub(crate) fn has_group(&self, group: &str) -> bool {
+        BUILT_IN.groups.contains(group) || self.custom.groups.contains(group)
     }
 
     /// Finds a resource in any served version.
-    pub fn any_version(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
+    pub(crate) fn any_version(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
         self.all().find(|kind| kind.is(group, plural)).cloned()
     }
 
     /// All kinds, in no particular order.
-    pub fn all(&self) -> impl Iterator<Item = &Arc<Kind>> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Kind>> {
         BUILT_IN.by_path.values().chain(self.custom())
     }
 
     /// Aggregated discovery document of all named groups, built at the first call.
-    pub fn aggregated_discovery(&self) -> &Value {
+    pub(crate) fn aggregated_discovery(&self) -> &Value {
         self.aggregated.get_or_init(|| documents::aggregated(self))
     }
 
     /// Kinds of custom resources, in no particular order.
-    pub fn custom(&self) -> impl Iterator<Item = &Arc<Kind>> {
+    pub(crate) fn custom(&self) -> impl Iterator<Item = &Arc<Kind>> {
         self.custom.by_path.values()
     }
 }

@@ -7,48 +7,49 @@
 
 pub mod config;
 pub mod error;
-pub mod server;
+mod server;
 
-pub mod chain;
-pub mod flow_control;
-pub mod inflight;
-pub mod request_info;
+mod chain;
+mod flow_control;
+mod inflight;
+mod request_info;
 
 pub mod access;
 pub mod audit;
-pub mod identity;
+mod identity;
 
-pub mod endpoints;
-pub mod negotiate;
-pub mod respond;
+mod endpoints;
+mod negotiate;
+mod respond;
 
-pub mod rest;
+mod rest;
 
-pub mod admission;
-pub mod conversion;
-pub mod custom;
-pub mod disabled_fields;
-pub mod document;
-pub mod fence;
-pub mod kind;
-pub mod kinds;
-pub mod managers;
-pub mod strategy;
+mod admission;
+mod conversion;
+mod custom;
+mod disabled_fields;
+mod document;
+mod fence;
+mod kind;
+mod kinds;
+mod managers;
+mod strategy;
 
-pub mod aggregation;
-pub mod backend;
-pub mod streaming;
+mod aggregation;
+mod backend;
+mod streaming;
 
 pub mod storage;
 
-pub mod apiservers;
-pub mod bootstrap;
-pub mod configuration_file;
-pub mod local;
-pub mod metrics;
-pub mod sessions;
+mod apiservers;
+mod bootstrap;
+mod configuration_file;
+mod local;
+mod metrics;
+mod sessions;
 
-pub use api::fields;
+pub use admission::is_admission_plugin;
+use api::fields;
 pub use config::Config;
 pub use error::Error;
 pub use server::Server;

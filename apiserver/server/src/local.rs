@@ -11,14 +11,14 @@ use crate::identity::UserInfo;
 use crate::server::Server;
 
 /// Transport of a component in this process.
-pub struct Local {
+pub(crate) struct Local {
     server: Arc<Server>,
     user: UserInfo,
 }
 
 impl Local {
     /// Creates a transport for requests of a user.
-    pub fn new(server: Arc<Server>, user: UserInfo) -> Self {
+    pub(crate) fn new(server: Arc<Server>, user: UserInfo) -> Self {
         Self { server, user }
     }
 }

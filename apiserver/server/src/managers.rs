@@ -11,7 +11,7 @@ use crate::strategy::Ctx;
 const PATH: &str = "/metadata/managedFields";
 
 /// Assigns the fields that a create, update or patch has changed to its manager.
-pub async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
+pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
     match old {
         Some(old) if *ctx.subresource == Subresource::Scale => scaled(ctx, old, new, manager),
         old if ctx.kind.has_conversion_webhook() => {
@@ -59,7 +59,7 @@ fn scaled(ctx: &Ctx<'_>, old: &Value, new: &mut Value, manager: &str) {
 }
 
 /// Assigns changed fields to a manager, for any kind and subresource.
-pub fn record(
+pub(crate) fn record(
     kind: &Kind,
     subresource: &Subresource,
     old: Option<&Value>,
@@ -90,7 +90,7 @@ fn record_with(
 }
 
 /// Keeps the times of unchanged entries after a server-side apply.
-pub fn keep_times(new: &mut Value, old: &Value) {
+pub(crate) fn keep_times(new: &mut Value, old: &Value) {
     let before = fields::list(old, PATH).to_vec();
     for entry in fields::list_mut(new, PATH) {
         let same = before.iter().find(|old| {

@@ -49,7 +49,7 @@ struct Request {
 /// Labels of a request. Their values are limited to known verbs and kinds, because each distinct value stays in
 /// memory.
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq, EncodeLabelSet)]
-pub struct Labels {
+pub(crate) struct Labels {
     verb: &'static str,
     group: &'static str,
     version: &'static str,
@@ -58,7 +58,7 @@ pub struct Labels {
 
 impl Labels {
     /// Labels of a request; group, version and resource are empty for unknown kinds.
-    pub fn new(info: &RequestInfo, kinds: &Kinds) -> Self {
+    pub(crate) fn new(info: &RequestInfo, kinds: &Kinds) -> Self {
         let is_verb = |verb: &&&str| verb.eq_ignore_ascii_case(info.verb_name());
         let verb = VERBS.iter().find(is_verb).copied().unwrap_or("OTHER");
         let Some(kind) = kinds.get(&info.group, &info.version, &info.resource) else {
@@ -75,14 +75,14 @@ struct RequestKind {
 }
 
 #[derive(Clone)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     requests: Family<Request, Counter>,
     durations: Family<Labels, Histogram, fn() -> Histogram>,
     running: Family<RequestKind, Gauge>,
 }
 
 /// Guard of a request in flight.
-pub struct Running(Gauge);
+pub(crate) struct Running(Gauge);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -91,7 +91,7 @@ impl Drop for Running {
 }
 
 impl Metrics {
-    pub fn shared() -> Self {
+    pub(crate) fn shared() -> Self {
         SHARED.clone()
     }
 
@@ -113,7 +113,7 @@ impl Metrics {
     }
 
     /// Counts a request as in flight until the guard is dropped.
-    pub fn begin(&self, info: &RequestInfo) -> Running {
+    pub(crate) fn begin(&self, info: &RequestInfo) -> Running {
         let request_kind = if info.reads() { "readOnly" } else { "mutating" };
         let gauge = self.running.get_or_create(&RequestKind { request_kind }).clone();
         gauge.inc();
@@ -121,7 +121,7 @@ impl Metrics {
     }
 
     /// Counts a completed request.
-    pub fn end(&self, labels: Labels, code: u16, took: Duration) {
+    pub(crate) fn end(&self, labels: Labels, code: u16, took: Duration) {
         let Labels { verb, group, version, resource } = labels;
         if verb != "WATCH" {
             self.durations.get_or_create(&labels).observe(took.as_secs_f64());

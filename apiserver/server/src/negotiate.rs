@@ -5,7 +5,7 @@ use http::{HeaderMap, header};
 
 /// Encoding of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Encoding {
+pub(crate) enum Encoding {
     /// `application/json`.
     #[default]
     Json,
@@ -16,7 +16,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    pub fn media_type(self) -> &'static str {
+    pub(crate) fn media_type(self) -> &'static str {
         match self {
             Self::Json => "application/json",
             Self::Yaml => "application/yaml",
@@ -25,7 +25,7 @@ impl Encoding {
     }
 
     /// Media type of a watch.
-    pub fn stream_type(self) -> &'static str {
+    pub(crate) fn stream_type(self) -> &'static str {
         match self {
             Self::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",
             _ => "application/json",
@@ -35,7 +35,7 @@ impl Encoding {
 
 /// Representation of objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Shape {
+pub(crate) enum Shape {
     #[default]
     Full,
     Table,
@@ -47,7 +47,7 @@ pub enum Shape {
 
 /// Encoding and representation of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Form {
+pub(crate) struct Form {
     /// Encoding of a body.
     pub encoding: Encoding,
     pub shape: Shape,
@@ -59,7 +59,7 @@ pub struct Form {
 
 /// Clause of an `Accept` header.
 #[derive(Debug, Clone, Default)]
-pub struct Wish<'a> {
+pub(crate) struct Wish<'a> {
     /// `application`, `*`, …
     pub kind: &'a str,
     /// `json`, `*`, …
@@ -70,19 +70,19 @@ pub struct Wish<'a> {
 }
 
 impl Wish<'_> {
-    pub fn param(&self, key: &str) -> &str {
+    pub(crate) fn param(&self, key: &str) -> &str {
         self.params.iter().find(|(k, _)| *k == key).map_or("", |(_, value)| value)
     }
 
     /// Whether a media type matches the clause.
-    pub fn allows(&self, media_type: &str) -> bool {
+    pub(crate) fn allows(&self, media_type: &str) -> bool {
         let (kind, subtype) = media_type.split_once('/').unwrap_or((media_type, ""));
         (self.kind == "*" || self.kind == kind) && (self.subtype == "*" || self.subtype == subtype)
     }
 }
 
 /// Parses `Accept` into clauses, highest weight first. A missing header accepts everything.
-pub fn wishes(headers: &HeaderMap) -> Vec<Wish<'_>> {
+pub(crate) fn wishes(headers: &HeaderMap) -> Vec<Wish<'_>> {
     let texts = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let mut wishes: Vec<Wish<'_>> =
         texts.flat_map(|text| text.split(',')).filter_map(wish).collect();
@@ -113,7 +113,7 @@ fn wish(text: &str) -> Option<Wish<'_>> {
 
 /// Representations that a resource supports.
 #[derive(Debug, Clone, Copy)]
-pub struct Offer {
+pub(crate) struct Offer {
     /// Protobuf, for built-in kinds.
     pub protobuf: bool,
     /// YAML, except for watches.
@@ -133,7 +133,7 @@ impl Offer {
     }
 
     /// Chooses the best representation for a request, or 406.
-    pub fn choose(self, headers: &HeaderMap, pretty: Option<&str>) -> Result<Form, Status> {
+    pub(crate) fn choose(self, headers: &HeaderMap, pretty: Option<&str>) -> Result<Form, Status> {
         for wish in wishes(headers) {
             if !matches!((wish.param("stream"), self.watch), ("", _) | ("watch", true)) {
                 continue;
@@ -180,7 +180,7 @@ impl Offer {
 
 /// Whether a clause of the first `Accept` header is `*/*` or one of these media types. Unlike [`Offer::choose`], routes
 /// of built-in kinds don't match other wildcards.
-pub fn names_any_of(headers: &HeaderMap, types: &[&str]) -> bool {
+pub(crate) fn names_any_of(headers: &HeaderMap, types: &[&str]) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let accept = accept.unwrap_or_default();
     accept.is_empty()
@@ -191,7 +191,7 @@ pub fn names_any_of(headers: &HeaderMap, types: &[&str]) -> bool {
 }
 
 /// 406 with a message.
-pub fn not_acceptable(message: &str) -> Status {
+pub(crate) fn not_acceptable(message: &str) -> Status {
     let mut status = Status::new(406, "NotAcceptable", message);
     status.details = None;
     status
@@ -214,7 +214,7 @@ fn is_pretty(wish: &Wish<'_>, headers: &HeaderMap, query: Option<&str>) -> bool 
 }
 
 /// Media type of a request body in lower case, without parameters; JSON by default.
-pub fn content_type(headers: &HeaderMap) -> String {
+pub(crate) fn content_type(headers: &HeaderMap) -> String {
     let text =
         headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
     let media = text.split(';').next().unwrap_or_default().trim();

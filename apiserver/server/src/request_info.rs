@@ -5,13 +5,13 @@ mod verb;
 use http::Method;
 use percent_encoding::percent_decode_str;
 
-pub use self::verb::{Subresource, Verb};
+pub(crate) use self::verb::{Subresource, Verb};
 
 /// Subresources of namespaces; any other path segment after a namespace is a resource in it.
 const NAMESPACE_SUBRESOURCES: [&str; 2] = ["status", "finalize"];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RequestInfo {
+pub(crate) struct RequestInfo {
     /// The request is for a resource and not for a path such as `/healthz`.
     pub is_resource: bool,
     /// Percent-decoded path.
@@ -39,11 +39,11 @@ pub struct RequestInfo {
 
 /// Decoded query parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Query(pub Vec<(String, String)>);
+pub(crate) struct Query(pub Vec<(String, String)>);
 
 impl Query {
     /// Parses the text after `?`. Pairs that can't be decoded or contain a semicolon are ignored, as in Go.
-    pub fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let pairs = text.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';'));
         Self(
             pairs
@@ -55,21 +55,21 @@ impl Query {
         )
     }
 
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|(k, _)| k == key).map(|(_, value)| value.as_str())
     }
 
     /// First value of a parameter; empty if it is missing.
-    pub fn text(&self, key: &str) -> &str {
+    pub(crate) fn text(&self, key: &str) -> &str {
         self.get(key).unwrap_or_default()
     }
 
-    pub fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(k, _)| k == key).map(|(_, value)| value.as_str())
     }
 
     /// Boolean parameter: true unless missing, `false` or `0`.
-    pub fn flag(&self, key: &str) -> bool {
+    pub(crate) fn flag(&self, key: &str) -> bool {
         self.get(key).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 }
@@ -89,7 +89,7 @@ fn unescape(text: &str) -> Option<String> {
 }
 
 impl RequestInfo {
-    pub fn parse(method: &Method, path: &str, query: Option<&str>) -> Self {
+    pub(crate) fn parse(method: &Method, path: &str, query: Option<&str>) -> Self {
         let query = Query::parse(query.unwrap_or_default());
         let path = percent_decode_str(path).decode_utf8_lossy().into_owned();
         let mut info = Self { path, query, ..Self::default() };
@@ -167,13 +167,13 @@ impl RequestInfo {
 
     /// Whether the request lasts as long as the client wants. Such requests don't count as [in
     /// flight](crate::inflight).
-    pub fn long_running(&self) -> bool {
+    pub(crate) fn long_running(&self) -> bool {
         self.is_resource
             && (matches!(self.verb, Verb::Watch | Verb::Proxy) || self.subresource.is_streamed())
     }
 
     /// Whether the request is read-only.
-    pub fn reads(&self) -> bool {
+    pub(crate) fn reads(&self) -> bool {
         if self.is_resource {
             return matches!(self.verb, Verb::Get | Verb::List | Verb::Watch);
         }
@@ -181,12 +181,12 @@ impl RequestInfo {
     }
 
     /// Verb in roles and metrics: that of the resource, or the HTTP method.
-    pub fn verb_name(&self) -> &str {
+    pub(crate) fn verb_name(&self) -> &str {
         if self.is_resource { self.verb.as_str() } else { &self.method }
     }
 
     /// `resource/subresource`, or the resource alone.
-    pub fn full_resource(&self) -> String {
+    pub(crate) fn full_resource(&self) -> String {
         if self.subresource.is_none() {
             self.resource.clone()
         } else {

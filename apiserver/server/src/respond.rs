@@ -1,6 +1,6 @@
 //! Encodes responses: objects, lists, Tables, PartialObjectMetadata and errors, in the negotiated media type.
 
-pub mod stored_protobuf;
+pub(crate) mod stored_protobuf;
 mod yaml;
 
 use api::codec;
@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderValue, Response, header};
 use serde_json::{Map, Value, json};
 use std::io::Write;
-use stdx::serve::{Body, empty, full};
+use stdx::serve::{Body, full};
 
 use crate::audit::{self, policy::Level};
 use crate::conversion;
@@ -28,7 +28,7 @@ use crate::rest::watch::shared::Include;
 const GZIP_FROM: usize = 128 * 1024;
 
 /// Encodes the result of a verb.
-pub fn answer(call: &Call, answer: Result<Answer, Status>) -> Response<Body> {
+pub(crate) fn answer(call: &Call, answer: Result<Answer, Status>) -> Response<Body> {
     let mut response = match answer {
         Ok(answer) => written(call, answer),
         Err(status) => failure(call.form, &status),
@@ -55,7 +55,7 @@ const MAX_WARNINGS: usize = 4096;
 const MAX_WARNING: usize = 256;
 
 /// Adds a `Warning` header.
-pub fn warn(response: &mut Response<Body>, warning: &str) {
+pub(crate) fn warn(response: &mut Response<Body>, warning: &str) {
     let text = format!("299 - {}", quoted(warning));
     if let Ok(value) = HeaderValue::from_str(&text) {
         response.headers_mut().append(header::WARNING, value);
@@ -79,7 +79,6 @@ fn written(call: &Call, answer: Answer) -> Response<Body> {
             };
             return respond(answer.code, kind, body);
         }
-        Payload::Empty => return respond(answer.code, "text/plain", empty()),
         Payload::Stored { value, revision } => stored(call, &value, revision),
         Payload::Object(object) => object_bytes(call, object),
         Payload::List(list) => list_bytes(call, list),
@@ -311,14 +310,14 @@ fn plain_list(call: &Call, list: &List) -> Bytes {
 }
 
 /// Converts an object to PartialObjectMetadata.
-pub fn partial(object: Value) -> Value {
+pub(crate) fn partial(object: Value) -> Value {
     let mut object = conversion::without_stand_ins(object);
     let metadata = object.get_mut("metadata").map(Value::take).unwrap_or_default();
     json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata})
 }
 
 /// Converts objects to a Table.
-pub fn table(kind: &Kind, mut objects: Vec<Value>, include: Include) -> Value {
+pub(crate) fn table(kind: &Kind, mut objects: Vec<Value>, include: Include) -> Value {
     api::table::sort(&kind.resource, &mut objects);
     let now = jiff::Timestamp::now();
     let mut table = api::table::table(&kind.resource, &objects, now);
@@ -340,7 +339,7 @@ pub fn table(kind: &Kind, mut objects: Vec<Value>, include: Include) -> Value {
 }
 
 /// Sets the version `meta.k8s.io/v1beta1` of a Table or partial metadata, and of the partial metadata within.
-pub fn as_beta(value: &mut Value) {
+pub(crate) fn as_beta(value: &mut Value) {
     if value.get("apiVersion").and_then(Value::as_str) != Some("meta.k8s.io/v1") {
         return;
     }
@@ -354,7 +353,7 @@ pub fn as_beta(value: &mut Value) {
 }
 
 /// Encodes a document. Protobuf needs `ty` where apiVersion and kind don't determine the type.
-pub fn encode(form: Form, value: &Value, ty: Option<Ty<'_>>) -> Result<Bytes, Status> {
+pub(crate) fn encode(form: Form, value: &Value, ty: Option<Ty<'_>>) -> Result<Bytes, Status> {
     if form.is_beta {
         let mut value = value.clone();
         as_beta(&mut value);
@@ -389,7 +388,7 @@ fn unwritable(error: serde_json::Error) -> Status {
 }
 
 /// Encodes a document as protobuf by its apiVersion and kind.
-pub fn protobuf(value: &Value) -> Option<Bytes> {
+pub(crate) fn protobuf(value: &Value) -> Option<Bytes> {
     let text = |key| value.get(key).and_then(Value::as_str).unwrap_or_default();
     let (group, version) = split_api_version(text("apiVersion"));
     let kind = text("kind");
@@ -401,7 +400,7 @@ pub fn protobuf(value: &Value) -> Option<Bytes> {
 }
 
 /// Encodes an error; there are no Tables of errors.
-pub fn failure(form: Form, status: &Status) -> Response<Body> {
+pub(crate) fn failure(form: Form, status: &Status) -> Response<Body> {
     let form = Form { shape: Shape::Full, ..form };
     let value = status.to_value();
     audit::status(status);
@@ -417,13 +416,18 @@ pub fn failure(form: Form, status: &Status) -> Response<Body> {
 }
 
 /// Compresses bytes; fast rather than small.
-pub fn gzip_bytes(bytes: &[u8]) -> Option<Bytes> {
+pub(crate) fn gzip_bytes(bytes: &[u8]) -> Option<Bytes> {
     let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4), Compression::fast());
     encoder.write_all(bytes).and_then(|()| encoder.finish()).ok().map(Bytes::from)
 }
 
 /// Builds a response and compresses large bodies.
-pub fn respond_bytes(code: u16, kind: &str, bytes: Bytes, request: &HeaderMap) -> Response<Body> {
+pub(crate) fn respond_bytes(
+    code: u16,
+    kind: &str,
+    bytes: Bytes,
+    request: &HeaderMap,
+) -> Response<Body> {
     let accepts = request.get_all(header::ACCEPT_ENCODING).iter();
     let gzip = accepts.filter_map(|value| value.to_str().ok()).any(|text| text.contains("gzip"));
     if !gzip || bytes.len() <= GZIP_FROM {
@@ -441,7 +445,7 @@ pub fn respond_bytes(code: u16, kind: &str, bytes: Bytes, request: &HeaderMap) -
     }
 }
 
-pub fn respond(code: u16, kind: &str, body: Body) -> Response<Body> {
+pub(crate) fn respond(code: u16, kind: &str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() =
         http::StatusCode::from_u16(code).unwrap_or(http::StatusCode::INTERNAL_SERVER_ERROR);

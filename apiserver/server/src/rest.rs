@@ -1,33 +1,33 @@
 //! Request verbs, one file each, for all kinds. A verb turns a [`Call`], which is an authorized request, into an
 //! [`Answer`].
 
-pub mod before;
-pub mod call;
-pub mod commit;
-pub mod continue_token;
-pub mod create;
-pub mod delete;
-pub mod delete_collection;
-pub mod delete_options;
-pub mod get;
-pub mod input;
-pub mod list;
-pub mod list_options;
-pub mod patch;
-pub mod predicate;
-pub mod review;
-pub mod subresource;
-pub mod unstored;
-pub mod update;
-pub mod watch;
-pub mod write_options;
+pub(crate) mod before;
+pub(crate) mod call;
+pub(crate) mod commit;
+pub(crate) mod continue_token;
+pub(crate) mod create;
+pub(crate) mod delete;
+pub(crate) mod delete_collection;
+pub(crate) mod delete_options;
+pub(crate) mod get;
+pub(crate) mod input;
+pub(crate) mod list;
+pub(crate) mod list_options;
+pub(crate) mod patch;
+pub(crate) mod predicate;
+pub(crate) mod review;
+pub(crate) mod subresource;
+pub(crate) mod unstored;
+pub(crate) mod update;
+pub(crate) mod watch;
+pub(crate) mod write_options;
 
 use api::status::Status;
 use http::Response;
 use std::sync::atomic::Ordering;
 use stdx::serve::Body;
 
-pub use self::call::{Answer, Call, List, Payload};
+pub(crate) use self::call::{Answer, Call, List, Payload};
 use crate::audit;
 use crate::custom;
 use crate::kind::Kind;
@@ -39,7 +39,7 @@ use crate::respond;
 const DEFINITION_RETRIES: usize = 4;
 
 /// Representations that a kind supports.
-pub fn offer(kind: &Kind, info: &RequestInfo) -> Offer {
+pub(crate) fn offer(kind: &Kind, info: &RequestInfo) -> Offer {
     let watch = info.verb == Verb::Watch;
     let tables = !kind.is_built_in()
         || match info.subresource {
@@ -52,7 +52,7 @@ pub fn offer(kind: &Kind, info: &RequestInfo) -> Offer {
 }
 
 /// Runs the verb and encodes its result.
-pub async fn serve(call: &Call) -> Response<Body> {
+pub(crate) async fn serve(call: &Call) -> Response<Body> {
     let custom = call.kind.custom.as_ref().map(|custom| custom.version().deprecation.as_deref());
     if let Some(warning) = custom.unwrap_or(call.kind.strategy.rules().deprecation) {
         call.warn(warning);
@@ -107,7 +107,7 @@ async fn verb(call: &Call) -> Result<Answer, Status> {
     }
 }
 
-pub fn not_allowed() -> Status {
+pub(crate) fn not_allowed() -> Status {
     Status::new(
         405,
         "MethodNotAllowed",

@@ -36,38 +36,38 @@ pub struct Server {
     pub config: Config,
     /// Listening address.
     pub address: SocketAddr,
-    pub storage: storage::Shared,
+    pub(crate) storage: storage::Shared,
     /// Served kinds; custom resources change them.
-    pub kinds: ArcSwap<Kinds>,
+    pub(crate) kinds: ArcSwap<Kinds>,
     /// Authentication and authorization.
-    pub access: Access,
+    pub(crate) access: Access,
     /// Audit events; `None` if they are off.
-    pub audit: Option<Arc<Audit>>,
+    pub(crate) audit: Option<Arc<Audit>>,
     /// Priority and fairness; `None` if only the limits on requests in flight apply.
-    pub flow_control: Option<Arc<FlowControl>>,
+    pub(crate) flow_control: Option<Arc<FlowControl>>,
     /// Limits on requests in flight.
-    pub inflight: Inflight,
-    pub metrics: Metrics,
+    pub(crate) inflight: Inflight,
+    pub(crate) metrics: Metrics,
     /// Encoded events that watchers share.
-    pub shared_events: Arc<SharedEvents>,
+    pub(crate) shared_events: Arc<SharedEvents>,
     /// Health and readiness checks.
-    pub health: Health,
+    pub(crate) health: Health,
     /// Health of encryption at rest.
-    pub encryption: encryption::Health,
+    pub(crate) encryption: encryption::Health,
     /// Connections to webhooks and aggregated API servers.
-    pub backends: backend::Pool,
+    pub(crate) backends: backend::Pool,
     /// Aggregated API services.
-    pub aggregation: Arc<aggregation::Registry>,
+    pub(crate) aggregation: Arc<aggregation::Registry>,
     /// Front proxy identity towards aggregated API servers.
-    pub front_proxy: FrontProxy,
+    pub(crate) front_proxy: FrontProxy,
     /// Definitions of custom resources.
-    pub custom: custom::Registry,
+    pub(crate) custom: custom::Registry,
     /// Admission webhooks.
-    pub webhooks: Webhooks,
+    pub(crate) webhooks: Webhooks,
     /// Admission policies of users.
-    pub policies: Policies,
+    pub(crate) policies: Policies,
     /// Sessions of elected components.
-    pub sessions: Sessions,
+    pub(crate) sessions: Sessions,
     pub shutdown: Shutdown,
     /// Task that accepts connections.
     serving: Mutex<Option<JoinHandle<()>>>,

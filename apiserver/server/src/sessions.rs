@@ -38,7 +38,7 @@ const BINDINGS: &str = "/trireme/sessions/";
 const PROCESSES: &str = "/trireme/processes/";
 
 /// Sessions of this replica.
-pub struct Sessions {
+pub(crate) struct Sessions {
     storage: Shared,
     /// Store lease of this process.
     lease: Arc<Mutex<Option<i64>>>,
@@ -52,14 +52,14 @@ struct Binding {
 }
 
 impl Sessions {
-    pub fn new(storage: Shared) -> Self {
+    pub(crate) fn new(storage: Shared) -> Self {
         Self { storage, lease: Arc::default() }
     }
 
     /// Renews the session of this process and handles the end of others.
     ///
     /// Not used with an external etcd, whose leases expire too slowly: elections then wait for the Lease to expire.
-    pub fn start(&self, shutdown: &Shutdown) {
+    pub(crate) fn start(&self, shutdown: &Shutdown) {
         if self.storage.member() == 0 {
             return;
         }
@@ -82,7 +82,7 @@ impl Sessions {
     }
 
     /// Adds the binding of a Lease to the transaction that writes the Lease.
-    pub fn bind(
+    pub(crate) fn bind(
         &self,
         namespace: &str,
         name: &str,
@@ -100,7 +100,7 @@ impl Sessions {
     }
 
     /// Removes the binding of a released Lease.
-    pub fn unbind(&self, namespace: &str, name: &str, txn: &mut Txn) {
+    pub(crate) fn unbind(&self, namespace: &str, name: &str, txn: &mut Txn) {
         txn.deletes.push(binding(self.storage.member(), namespace, name));
     }
 }

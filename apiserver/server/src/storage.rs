@@ -7,8 +7,8 @@
 pub mod embedded;
 pub mod encryption;
 pub mod etcd;
-pub mod follow;
-pub mod keys;
+pub(crate) mod follow;
+pub(crate) mod keys;
 pub mod memory;
 
 use async_trait::async_trait;

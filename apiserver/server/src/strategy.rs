@@ -16,7 +16,7 @@ use crate::server::Server;
 use crate::storage::{Txn, keys};
 
 /// Context of a write.
-pub struct Ctx<'a> {
+pub(crate) struct Ctx<'a> {
     pub server: &'a Server,
     pub kind: &'a Kind,
     /// Authenticated user.
@@ -30,12 +30,17 @@ pub struct Ctx<'a> {
 }
 
 impl Ctx<'_> {
-    pub fn gvk(&self) -> Gvk<'static> {
+    pub(crate) fn gvk(&self) -> Gvk<'static> {
         self.kind.gvk()
     }
 
     /// Reads the latest state of a cluster-scoped object; null if it doesn't exist.
-    pub async fn read(&self, group: &str, plural: &str, name: &str) -> Result<Value, Status> {
+    pub(crate) async fn read(
+        &self,
+        group: &str,
+        plural: &str,
+        name: &str,
+    ) -> Result<Value, Status> {
         let key = keys::object(&keys::folder(group, plural), "", name);
         let Some(item) = self.server.storage.get_latest(&key).await?.item else {
             return Ok(Value::Null);
@@ -47,7 +52,7 @@ impl Ctx<'_> {
 
 /// Changes that increment `metadata.generation`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Generation {
+pub(crate) enum Generation {
     /// The kind has no generation.
     Never,
     /// The generation is always 1.
@@ -66,7 +71,7 @@ pub enum Generation {
 
 /// Declarative part of a strategy.
 #[derive(Debug, Clone, Copy)]
-pub struct Rules {
+pub(crate) struct Rules {
     pub generation: Generation,
     /// PUT creates missing objects.
     pub create_on_update: bool,
@@ -115,9 +120,9 @@ pub struct Rules {
 
 /// Wordings of the error for an unsupported field selector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FieldSelectorError {
+pub(crate) enum FieldSelectorError {
     /// `"x" is not a known field selector: only "metadata.name", "metadata.namespace"`
-    NotKnown,
+    Unknown,
     /// `field label not supported: x`
     NotSupported,
     /// `field label "x" not supported for Job`
@@ -128,7 +133,7 @@ pub enum FieldSelectorError {
 
 impl Rules {
     /// Rules of most kinds.
-    pub const DEFAULT: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         generation: Generation::Never,
         create_on_update: false,
         unconditional_update: true,
@@ -147,7 +152,7 @@ impl Rules {
         ],
         disabled_fields: &[],
         pod_spec: "",
-        field_selector_error: FieldSelectorError::NotKnown,
+        field_selector_error: FieldSelectorError::Unknown,
         has_replicas: false,
         deprecation: None,
         counts_disabled_fields: false,
@@ -160,7 +165,7 @@ impl Rules {
     };
 
     /// All metadata that clients can write.
-    pub const ALL_METADATA: &'static [&'static str] = &[
+    pub(crate) const ALL_METADATA: &'static [&'static str] = &[
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
         "generateName",
@@ -173,11 +178,11 @@ impl Rules {
     ];
 
     /// Default rules, with a generation that counts spec changes.
-    pub const SPEC: Self = Self { generation: Generation::Spec, ..Self::DEFAULT };
+    pub(crate) const SPEC: Self = Self { generation: Generation::Spec, ..Self::DEFAULT };
 }
 
 /// Write that is about to be committed.
-pub struct Change<'a> {
+pub(crate) struct Change<'a> {
     /// New object; `None` for a deletion.
     pub new: Option<&'a mut Value>,
     /// Stored object; `None` for a creation.
@@ -187,7 +192,7 @@ pub struct Change<'a> {
 }
 
 /// Behaviour of a kind in create, update and delete.
-pub trait Strategy: Send + Sync {
+pub(crate) trait Strategy: Send + Sync {
     /// Declarative part.
     fn rules(&self) -> Rules {
         Rules::DEFAULT
@@ -280,7 +285,7 @@ pub trait Strategy: Send + Sync {
 }
 
 /// Strategy without code.
-pub struct Plain(pub Rules);
+pub(crate) struct Plain(pub Rules);
 
 impl Strategy for Plain {
     fn rules(&self) -> Rules {

@@ -6,8 +6,8 @@
 //! the pod network.
 
 mod admission;
-pub mod agents;
-pub mod forward;
+pub(crate) mod agents;
+pub(crate) mod forward;
 mod pods;
 mod proxy;
 
@@ -22,7 +22,7 @@ use crate::request_info::{RequestInfo, Subresource};
 use crate::server::Server;
 
 /// Serves a streaming subresource.
-pub async fn serve(
+pub(crate) async fn serve(
     server: Arc<Server>,
     request: Authenticated,
     info: RequestInfo,

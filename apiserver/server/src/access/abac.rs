@@ -28,11 +28,11 @@ struct Policy {
 
 /// Policies of a file.
 #[derive(Debug)]
-pub struct Policies(Vec<Policy>);
+pub(crate) struct Policies(Vec<Policy>);
 
 impl Policies {
     /// Reads a policy file. Blank lines and lines that begin with `#` are skipped.
-    pub fn load(path: &Path) -> Result<Self, Error> {
+    pub(crate) fn load(path: &Path) -> Result<Self, Error> {
         let failed = |why: String| Error::File { path: path.display().to_string(), why };
         let text = stdx::file::read_text(path).map_err(|error| failed(error.to_string()))?;
         let lines = text.lines().enumerate();
@@ -47,7 +47,7 @@ impl Policies {
     }
 
     /// Decides about a request.
-    pub fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
+    pub(crate) fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
         if self.0.iter().any(|policy| policy.is_for(user) && policy.allows(wanted)) {
             return Verdict { allowed: true, ..Verdict::default() };
         }
@@ -55,7 +55,7 @@ impl Policies {
     }
 
     /// Rules of a user in a namespace.
-    pub fn rules(&self, user: &UserInfo, namespace: &str) -> Vec<Rule> {
+    pub(crate) fn rules(&self, user: &UserInfo, namespace: &str) -> Vec<Rule> {
         let of_user = self
             .0
             .iter()

@@ -6,7 +6,7 @@ use crate::error::Error;
 
 /// Policy for requests without credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Anonymous {
+pub(crate) struct Anonymous {
     is_enabled: bool,
     /// Allowed paths; empty for all.
     paths: Vec<String>,
@@ -14,7 +14,7 @@ pub struct Anonymous {
 
 impl Anonymous {
     /// Policy of the authentication configuration file, or else of `--anonymous-auth`.
-    pub fn load(config: &Config) -> Result<Self, Error> {
+    pub(crate) fn load(config: &Config) -> Result<Self, Error> {
         let from_file = match &config.issuers {
             Issuers::File(path) => configuration::load(path)?.anonymous,
             Issuers::Given { .. } => None,
@@ -41,7 +41,7 @@ impl Anonymous {
     }
 
     /// Whether an anonymous request for this path is allowed.
-    pub fn allows(&self, path: &str) -> bool {
+    pub(crate) fn allows(&self, path: &str) -> bool {
         self.is_enabled
             && (self.paths.is_empty() || self.paths.iter().any(|allowed| allowed == path))
     }

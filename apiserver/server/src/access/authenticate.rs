@@ -30,11 +30,11 @@ use crate::storage;
 /// Prefix of the WebSocket subprotocol that carries a bearer token.
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 /// Warning for an Authorization header with extra blanks.
-pub const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
+pub(crate) const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
 
 /// Rejected credentials, with the reasons of the authenticators that recognized them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Refused(pub Vec<String>);
+pub(crate) struct Refused(pub Vec<String>);
 
 impl std::error::Error for Refused {}
 
@@ -72,7 +72,7 @@ fn row<T: Authenticator + 'static>(one: Option<T>) -> Option<Box<dyn Authenticat
 }
 
 /// Methods of authentication of a server.
-pub struct Authenticators {
+pub(crate) struct Authenticators {
     rows: Vec<Box<dyn Authenticator>>,
     anonymous: Anonymous,
     /// Audiences of this server.
@@ -117,12 +117,16 @@ pub(super) fn audiences(config: &Config, tokens: &Tokens) -> Vec<String> {
 
 impl Access {
     /// Audiences of this server.
-    pub fn audiences(&self) -> &[String] {
+    pub(crate) fn audiences(&self) -> &[String] {
         &self.authenticators.audiences
     }
 
     /// Returns the user of a request, or 401. Invalid credentials are rejected and never treated as anonymous.
-    pub async fn authenticate(&self, parts: &Parts, peer: &PeerInfo) -> Result<UserInfo, Status> {
+    pub(crate) async fn authenticate(
+        &self,
+        parts: &Parts,
+        peer: &PeerInfo,
+    ) -> Result<UserInfo, Status> {
         let token = bearer(parts).or_else(|| websocket_token(parts));
         let own_audiences = &self.authenticators.audiences;
         let credentials = Credentials {
@@ -146,7 +150,11 @@ impl Access {
     }
 
     /// Verifies a bearer token for these audiences; an empty list means this server.
-    pub async fn by_token(&self, token: &str, audiences: &[String]) -> Result<Reviewed, Refused> {
+    pub(crate) async fn by_token(
+        &self,
+        token: &str,
+        audiences: &[String],
+    ) -> Result<Reviewed, Refused> {
         let own_audiences = &self.authenticators.audiences;
         let credentials = Credentials {
             headers: &HeaderMap::new(),
@@ -159,7 +167,7 @@ impl Access {
     }
 }
 
-pub fn unauthorized() -> Status {
+pub(crate) fn unauthorized() -> Status {
     let mut status = Status::new(401, "Unauthorized", "Unauthorized");
     status.details = None;
     status
@@ -175,7 +183,7 @@ fn bearer(parts: &Parts) -> Option<String> {
 }
 
 /// Whether the token was ignored because of an extra blank in the header.
-pub fn has_extra_space(parts: &Parts) -> bool {
+pub(crate) fn has_extra_space(parts: &Parts) -> bool {
     let text = parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let mut words = text.unwrap_or_default().trim().splitn(3, ' ');
     words.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"))

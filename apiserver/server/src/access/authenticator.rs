@@ -7,11 +7,11 @@ use rustls_pki_types::CertificateDer;
 use crate::identity::UserInfo;
 
 /// Key in `extra` with the fingerprint of the credentials.
-pub const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
+pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 /// Credentials of a request, or the token of a TokenReview.
 #[derive(Debug, Clone, Copy)]
-pub struct Credentials<'a> {
+pub(crate) struct Credentials<'a> {
     /// Headers of the request; empty in a TokenReview.
     pub headers: &'a HeaderMap,
     /// Client certificate chain, leaf first; not verified.
@@ -26,7 +26,7 @@ pub struct Credentials<'a> {
 
 impl Credentials<'_> {
     /// Accepts a user whose credentials name no audience.
-    pub fn accept(&self, user: UserInfo) -> Option<Reviewed> {
+    pub(crate) fn accept(&self, user: UserInfo) -> Option<Reviewed> {
         let own = |audience: &&String| self.own_audiences.contains(audience);
         let audiences: Vec<String> = self.audiences.iter().filter(own).cloned().collect();
         (!audiences.is_empty() || self.audiences.is_empty()).then_some(Reviewed { user, audiences })
@@ -35,7 +35,7 @@ impl Credentials<'_> {
 
 /// Authenticated user.
 #[derive(Debug, Clone)]
-pub struct Reviewed {
+pub(crate) struct Reviewed {
     pub user: UserInfo,
     /// Requested audiences that the credentials are valid for.
     pub audiences: Vec<String>,
@@ -43,7 +43,7 @@ pub struct Reviewed {
 
 /// Method of authentication.
 #[async_trait]
-pub trait Authenticator: Send + Sync {
+pub(crate) trait Authenticator: Send + Sync {
     /// Returns the user; `None` if there are no credentials for this method. The error is the reason for rejecting them.
     async fn authenticate(&self, credentials: &Credentials<'_>)
     -> Result<Option<Reviewed>, String>;

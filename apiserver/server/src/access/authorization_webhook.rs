@@ -16,7 +16,7 @@ use crate::identity::UserInfo;
 const MAX_CACHED_BYTES: usize = 10_000;
 
 /// Authorizer that asks a webhook.
-pub struct AuthorizationWebhook {
+pub(crate) struct AuthorizationWebhook {
     webhook: Webhook,
     conditions: MatchConditions,
     /// `v1` or `v1beta1`.
@@ -30,7 +30,7 @@ pub struct AuthorizationWebhook {
 
 impl AuthorizationWebhook {
     /// Reads the kubeconfig file and compiles the match conditions.
-    pub fn new(config: &configuration::Webhook) -> Result<Self, String> {
+    pub(crate) fn new(config: &configuration::Webhook) -> Result<Self, String> {
         let path = config.connection_info.kube_config_file.clone().unwrap_or_default();
         let webhook = Webhook::load(&path, config.timeout);
         let conditions = config.match_conditions.iter().map(|one| one.expression.as_str());
@@ -47,7 +47,7 @@ impl AuthorizationWebhook {
     }
 
     /// Authorizes a request.
-    pub async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
+    pub(crate) async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
         let failed =
             |error: String| Verdict { denied: self.denies_on_failure, error, ..Verdict::default() };
         match self.conditions.hold(user, wanted) {

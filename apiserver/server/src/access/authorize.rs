@@ -40,11 +40,11 @@ struct Named {
 }
 
 /// Authorizers in order.
-pub struct Chain(Reload<Vec<Named>, Error>);
+pub(crate) struct Chain(Reload<Vec<Named>, Error>);
 
 /// Rules of a user in a namespace.
 #[derive(Debug, Default)]
-pub struct UserRules {
+pub(crate) struct UserRules {
     pub rules: Vec<Rule>,
     /// An authorizer may allow more than the rules.
     pub is_incomplete: bool,
@@ -161,7 +161,7 @@ impl Mode {
 
 impl Access {
     /// Authorizes a user's request.
-    pub async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
+    pub(crate) async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
         if user.is_in(MASTERS) {
             return Verdict { allowed: true, ..Verdict::default() };
         }
@@ -169,7 +169,7 @@ impl Access {
     }
 
     /// Returns a user's rules in a namespace.
-    pub fn rules(&self, user: &UserInfo, namespace: &str) -> UserRules {
+    pub(crate) fn rules(&self, user: &UserInfo, namespace: &str) -> UserRules {
         let mut found = UserRules::default();
         for one in self.authorizers.0.get().iter() {
             one.mode.add_rules(user, namespace, &mut found);

@@ -14,12 +14,12 @@ use crate::identity::UserInfo;
 use crate::storage::{self, keys};
 
 /// Authenticator for bootstrap tokens.
-pub struct BootstrapTokens {
+pub(crate) struct BootstrapTokens {
     storage: storage::Shared,
 }
 
 impl BootstrapTokens {
-    pub fn new(storage: storage::Shared) -> Self {
+    pub(crate) fn new(storage: storage::Shared) -> Self {
         Self { storage }
     }
 

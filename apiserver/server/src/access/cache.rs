@@ -10,11 +10,11 @@ use tokio::time::Instant;
 const CAPACITY: usize = 10_000;
 
 /// SHA-256 of the parts that a decision depends on.
-pub type Key = [u8; 32];
+pub(crate) type Key = [u8; 32];
 
 /// Decisions with their expiry.
 #[derive(Debug)]
-pub struct Cache<V>(Mutex<HashMap<Key, (Instant, V)>>);
+pub(crate) struct Cache<V>(Mutex<HashMap<Key, (Instant, V)>>);
 
 impl<V> Default for Cache<V> {
     fn default() -> Self {
@@ -24,14 +24,14 @@ impl<V> Default for Cache<V> {
 
 impl<V: Clone> Cache<V> {
     /// Returns a decision that has not expired.
-    pub fn get(&self, key: &Key) -> Option<V> {
+    pub(crate) fn get(&self, key: &Key) -> Option<V> {
         let entries = self.0.lock();
         let (expiry, value) = entries.get(key)?;
         (Instant::now() < *expiry).then(|| value.clone())
     }
 
     /// Keeps a decision for `ttl`; zero keeps nothing.
-    pub fn insert(&self, key: Key, value: V, ttl: Duration) {
+    pub(crate) fn insert(&self, key: Key, value: V, ttl: Duration) {
         if ttl.is_zero() {
             return;
         }
@@ -44,7 +44,7 @@ impl<V: Clone> Cache<V> {
 }
 
 /// Key of a token for these audiences.
-pub fn token_key(token: &str, audiences: &[String]) -> Key {
+pub(crate) fn token_key(token: &str, audiences: &[String]) -> Key {
     let mut digest = Sha256::new();
     digest.update(token);
     audiences.iter().for_each(|audience| digest.update(format!("\n{audience}")));

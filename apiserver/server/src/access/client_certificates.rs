@@ -13,11 +13,11 @@ use crate::identity::UserInfo;
 const UID: &str = "1.3.6.1.4.1.57683.2";
 
 /// Authenticator for certificates of the client CA. The TLS handshake accepts any certificate.
-pub struct ClientCertificates(ClientVerifier);
+pub(crate) struct ClientCertificates(ClientVerifier);
 
 impl ClientCertificates {
     /// Authenticates with the certificates that the verifier accepts.
-    pub fn new(verifier: ClientVerifier) -> Self {
+    pub(crate) fn new(verifier: ClientVerifier) -> Self {
         Self(verifier)
     }
 }

@@ -11,7 +11,7 @@ use crate::fields;
 use crate::identity::UserInfo;
 
 /// Write of a role or binding.
-pub struct Grant<'a> {
+pub(crate) struct Grant<'a> {
     /// Authenticated user.
     pub user: &'a UserInfo,
     /// `roles`, `clusterroles`, `rolebindings`, `clusterrolebindings`.
@@ -26,7 +26,7 @@ pub struct Grant<'a> {
 
 impl Access {
     /// Rejects a write that grants permissions which the user lacks.
-    pub async fn check_grant(&self, grant: &Grant<'_>) -> Result<(), Status> {
+    pub(crate) async fn check_grant(&self, grant: &Grant<'_>) -> Result<(), Status> {
         match grant.resource {
             "roles" | "clusterroles" => self.check_role(grant).await,
             "rolebindings" | "clusterrolebindings" => self.check_binding(grant).await,

@@ -15,11 +15,11 @@ const MAX_BODY_BYTES: usize = 3 << 20;
 
 /// Client with fixed TLS settings. Clones share connections.
 #[derive(Debug, Clone)]
-pub struct Https(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+pub(crate) struct Https(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
 
 /// Reason why a server gave no response.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{0}")]
     Request(#[from] http::Error),
     #[error("{0}")]
@@ -32,7 +32,7 @@ pub enum Error {
 
 impl Https {
     /// Creates a client. The settings must not name ALPN protocols: the client chooses them.
-    pub fn new(tls: Arc<ClientConfig>) -> Self {
+    pub(crate) fn new(tls: Arc<ClientConfig>) -> Self {
         let connector = HttpsConnectorBuilder::new()
             .with_tls_config(Arc::unwrap_or_clone(tls))
             .https_or_http()
@@ -44,7 +44,7 @@ impl Https {
     }
 
     /// Sends a request and reads the whole response within `timeout`.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         request: Request<Full<Bytes>>,
         timeout: Duration,

@@ -55,7 +55,7 @@ impl Permission {
 impl Access {
     /// Returns the impersonated user, or the authenticated user for requests without such headers; 403 without
     /// permission.
-    pub async fn impersonate(
+    pub(crate) async fn impersonate(
         &self,
         user: UserInfo,
         headers: &HeaderMap,

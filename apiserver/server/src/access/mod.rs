@@ -6,31 +6,31 @@
 //! | authorizers, in order | [`authorize`] |
 //! | configuration files | [`jwt::configuration`], [`authorization_configuration`] |
 
-pub mod abac;
-pub mod anonymous;
-pub mod authenticate;
-pub mod authenticator;
+pub(crate) mod abac;
+pub(crate) mod anonymous;
+pub(crate) mod authenticate;
+pub(crate) mod authenticator;
 pub mod authorization_configuration;
-pub mod authorization_webhook;
-pub mod authorize;
-pub mod bootstrap_tokens;
-pub mod cache;
-pub mod client_certificates;
+pub(crate) mod authorization_webhook;
+pub(crate) mod authorize;
+pub(crate) mod bootstrap_tokens;
+pub(crate) mod cache;
+pub(crate) mod client_certificates;
 pub mod configuration;
-pub mod escalation;
-pub mod https;
-pub mod impersonate;
+pub(crate) mod escalation;
+pub(crate) mod https;
+pub(crate) mod impersonate;
 pub mod jwt;
-pub mod node;
-pub mod rbac;
+pub(crate) mod node;
+pub(crate) mod rbac;
 pub mod request_header;
-pub mod rules;
-pub mod static_tokens;
-pub mod subject_access_review;
-pub mod token_keys;
+pub(crate) mod rules;
+pub(crate) mod static_tokens;
+pub(crate) mod subject_access_review;
+pub(crate) mod token_keys;
 pub mod token_webhook;
-pub mod tokens;
-pub mod webhook;
+pub(crate) mod tokens;
+pub(crate) mod webhook;
 
 use api::status::Status;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ use crate::request_info::RequestInfo;
 use crate::storage;
 
 /// Authenticators and authorizers of the server.
-pub struct Access {
+pub(crate) struct Access {
     /// Issuer of ServiceAccount tokens.
     pub tokens: Arc<Tokens>,
     authenticators: Authenticators,
@@ -60,7 +60,7 @@ pub struct Access {
 
 /// Attributes of a request that authorization checks.
 #[derive(Debug, Clone, Default)]
-pub struct Attributes<'a> {
+pub(crate) struct Attributes<'a> {
     /// Verb of a resource request, or lower-case HTTP method of another.
     pub verb: &'a str,
     /// Whether the request is for a resource.
@@ -84,7 +84,7 @@ pub struct Attributes<'a> {
 
 impl<'a> Attributes<'a> {
     /// Attributes of a parsed request.
-    pub fn of(info: &'a RequestInfo) -> Self {
+    pub(crate) fn of(info: &'a RequestInfo) -> Self {
         Self {
             verb: info.verb_name(),
             is_resource: info.is_resource,
@@ -101,7 +101,7 @@ impl<'a> Attributes<'a> {
     }
 
     /// `resource/subresource`, or the resource alone.
-    pub fn full_resource(&self) -> String {
+    pub(crate) fn full_resource(&self) -> String {
         if self.subresource.is_empty() {
             self.resource.to_owned()
         } else {
@@ -112,7 +112,7 @@ impl<'a> Attributes<'a> {
 
 /// Decision of one authorizer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Decision {
+pub(crate) enum Decision {
     /// The request is allowed, for this reason.
     Allow(String),
     /// The authorizer has no opinion.
@@ -124,7 +124,7 @@ pub enum Decision {
 
 /// Decision about a request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verdict {
+pub(crate) struct Verdict {
     pub allowed: bool,
     /// Later authorizers are not asked.
     pub denied: bool,
@@ -147,7 +147,7 @@ impl From<Decision> for Verdict {
 
 impl Access {
     /// Creates authenticators and authorizers as configured.
-    pub fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
         let tokens = Arc::new(Tokens::new(config, storage.clone())?);
         let authenticators = Authenticators::new(config, &storage, &tokens)?;
         let (nodes, rbac) = (Arc::new(Nodes::new(storage)), Arc::<Rbac>::default());
@@ -156,7 +156,11 @@ impl Access {
     }
 
     /// Returns 403 unless a request is allowed.
-    pub async fn authorize(&self, user: &UserInfo, info: &RequestInfo) -> Result<(), Status> {
+    pub(crate) async fn authorize(
+        &self,
+        user: &UserInfo,
+        info: &RequestInfo,
+    ) -> Result<(), Status> {
         let wanted = Attributes::of(info);
         let verdict = self.decide(user, &wanted).await;
         crate::audit::authorized(&verdict);
@@ -164,7 +168,11 @@ impl Access {
     }
 
     /// Returns 403 unless these attributes are allowed.
-    pub async fn check(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Result<(), Status> {
+    pub(crate) async fn check(
+        &self,
+        user: &UserInfo,
+        wanted: &Attributes<'_>,
+    ) -> Result<(), Status> {
         let verdict = self.decide(user, wanted).await;
         if verdict.allowed {
             return Ok(());
@@ -174,7 +182,7 @@ impl Access {
 }
 
 /// 403 with upstream's message.
-pub fn forbidden(user: &UserInfo, wanted: &Attributes<'_>, reason: &str) -> Status {
+pub(crate) fn forbidden(user: &UserInfo, wanted: &Attributes<'_>, reason: &str) -> Status {
     let who = &user.name;
     let why = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     let verb = wanted.verb;

@@ -39,25 +39,25 @@ struct State {
 }
 
 /// Node authorizer with its index of Pods.
-pub struct Nodes {
+pub(crate) struct Nodes {
     state: RwLock<State>,
     storage: Shared,
 }
 
 impl Nodes {
-    pub fn new(storage: Shared) -> Self {
+    pub(crate) fn new(storage: Shared) -> Self {
         Self { state: RwLock::default(), storage }
     }
 
     /// Starts the watch on Pods.
-    pub fn start(self: &Arc<Self>, shutdown: &Shutdown) {
+    pub(crate) fn start(self: &Arc<Self>, shutdown: &Shutdown) {
         let prefix = keys::prefix(&keys::folder("", "pods"), None);
         let task = follow(self.storage.clone(), prefix, Feed(self.clone()), shutdown.clone());
         stdx::task::spawn("node authorizer", task);
     }
 
     /// Authorizes a node agent's request.
-    pub async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Decision {
+    pub(crate) async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Decision {
         let Some(node) = user.node() else { return Decision::NoOpinion };
         if !wanted.is_resource {
             return Decision::NoOpinion;

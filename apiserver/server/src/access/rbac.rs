@@ -19,7 +19,7 @@ use crate::identity::UserInfo;
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Event, Item, Shared, keys};
 
-pub const GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// Kinds of RBAC objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,7 +160,7 @@ struct State {
 
 /// RBAC authorizer with its cache.
 #[derive(Debug, Default)]
-pub struct Rbac {
+pub(crate) struct Rbac {
     state: RwLock<State>,
     /// Bit set of the kinds that have been listed.
     read: AtomicU8,
@@ -174,7 +174,7 @@ struct Held {
 
 impl Rbac {
     /// Starts the watches on all four kinds.
-    pub fn start(self: &Arc<Self>, storage: &Shared, shutdown: &Shutdown) {
+    pub(crate) fn start(self: &Arc<Self>, storage: &Shared, shutdown: &Shutdown) {
         for part in Part::ALL {
             let prefix = keys::prefix(&keys::folder(GROUP, part.plural()), None);
             let follower = Feed { rbac: self.clone(), part };
@@ -184,12 +184,12 @@ impl Rbac {
     }
 
     /// Whether all four kinds have been listed.
-    pub fn ready(&self) -> bool {
+    pub(crate) fn ready(&self) -> bool {
         self.read.load(Ordering::Acquire) == 15
     }
 
     /// Authorizes a request.
-    pub fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Decision {
+    pub(crate) fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Decision {
         let namespace = if wanted.is_resource { wanted.namespace } else { "" };
         let mut errors = Vec::new();
         let allowed = self.visit(user, namespace, &mut errors, |held| {
@@ -203,7 +203,7 @@ impl Rbac {
     }
 
     /// Returns a user's rules in a namespace, and errors about roles that don't exist.
-    pub fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Rule>, Vec<String>) {
+    pub(crate) fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Rule>, Vec<String>) {
         let mut errors = Vec::new();
         let mut rules = Vec::new();
         self.visit(user, namespace, &mut errors, |held| {
@@ -214,7 +214,7 @@ impl Rbac {
     }
 
     /// Returns the rules of a role; `None` if it doesn't exist.
-    pub fn role(&self, kind: &str, namespace: &str, name: &str) -> Option<Vec<Rule>> {
+    pub(crate) fn role(&self, kind: &str, namespace: &str, name: &str) -> Option<Vec<Rule>> {
         self.state.read().resolve(kind, namespace, name).map(|rules| (*rules).clone())
     }
 

@@ -10,7 +10,7 @@ use crate::fields;
 const ALL: &str = "*";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rule {
+pub(crate) struct Rule {
     pub verbs: Vec<String>,
     /// API groups.
     pub groups: Vec<String>,
@@ -28,7 +28,7 @@ fn has(list: &[String], wanted: &str) -> bool {
 
 impl Rule {
     /// Parses a rule.
-    pub fn read(value: &Value) -> Self {
+    pub(crate) fn read(value: &Value) -> Self {
         let list = |path: &str| fields::texts(value, path).into_iter().map(str::to_owned).collect();
         Self {
             verbs: list("/verbs"),
@@ -40,19 +40,19 @@ impl Rule {
     }
 
     /// Parses the rules of a role.
-    pub fn all(role: &Value) -> Vec<Self> {
+    pub(crate) fn all(role: &Value) -> Vec<Self> {
         fields::list(role, "/rules").iter().map(Self::read).collect()
     }
 
     /// Rules that allow all requests.
-    pub fn everything() -> [Self; 2] {
+    pub(crate) fn everything() -> [Self; 2] {
         let all = || vec![ALL.to_owned()];
         let resources = Self { verbs: all(), groups: all(), resources: all(), ..Self::default() };
         [resources, Self { verbs: all(), urls: all(), ..Self::default() }]
     }
 
     /// Whether the rule allows a request.
-    pub fn allows(&self, wanted: &Attributes<'_>) -> bool {
+    pub(crate) fn allows(&self, wanted: &Attributes<'_>) -> bool {
         if !wanted.is_resource {
             return has(&self.verbs, wanted.verb)
                 && self.urls.iter().any(|url| covers_url(url, wanted.path));
@@ -77,7 +77,7 @@ impl Rule {
     }
 
     /// Splits the rule into rules of one group, one resource and at most one object, or of one path.
-    pub fn pieces(&self) -> Vec<Self> {
+    pub(crate) fn pieces(&self) -> Vec<Self> {
         let mut pieces = Vec::new();
         for group in &self.groups {
             for resource in &self.resources {
@@ -104,7 +104,7 @@ impl Rule {
 
     /// Returns the rule's verbs that `held` doesn't grant; `None` if it grants all. `piece` must come from
     /// [`pieces`](Self::pieces).
-    pub fn missing(piece: &Self, held: &[Self]) -> Option<Self> {
+    pub(crate) fn missing(piece: &Self, held: &[Self]) -> Option<Self> {
         let missing = piece.verbs.iter().filter(|verb| {
             !held.iter().any(|rule| has(&rule.verbs, verb) && rule.covers_target(piece))
         });
@@ -132,7 +132,7 @@ impl Rule {
     }
 
     /// Formats the rule as upstream's error messages do.
-    pub fn compact(&self) -> String {
+    pub(crate) fn compact(&self) -> String {
         let mut text = String::from("{");
         let parts = [
             ("APIGroups", &self.groups),

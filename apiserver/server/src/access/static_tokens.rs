@@ -10,11 +10,11 @@ use crate::identity::UserInfo;
 
 /// Users by token.
 #[derive(Debug, Default)]
-pub struct StaticTokens(HashMap<String, UserInfo>);
+pub(crate) struct StaticTokens(HashMap<String, UserInfo>);
 
 impl StaticTokens {
     /// Reads the token file.
-    pub fn load(path: &Path) -> Result<Self, Error> {
+    pub(crate) fn load(path: &Path) -> Result<Self, Error> {
         let bad = |why: String| Error::TokenFile { path: path.display().to_string(), why };
         let text = stdx::file::read_text(path).map_err(|error| bad(error.to_string()))?;
         let mut users = HashMap::new();

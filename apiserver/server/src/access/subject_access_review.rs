@@ -9,7 +9,7 @@ use super::Attributes;
 use crate::identity::UserInfo;
 
 /// Spec of the review of a request, in version v1, without empty fields.
-pub fn spec(user: &UserInfo, wanted: &Attributes<'_>) -> Value {
+pub(crate) fn spec(user: &UserInfo, wanted: &Attributes<'_>) -> Value {
     let mut spec = Map::new();
     if wanted.is_resource {
         let mut attributes = texts(&resource(wanted));
@@ -38,7 +38,7 @@ pub fn spec(user: &UserInfo, wanted: &Attributes<'_>) -> Value {
 }
 
 /// Converts a spec to version v1beta1, which names the groups differently.
-pub fn to_v1beta1(mut spec: Value) -> Value {
+pub(crate) fn to_v1beta1(mut spec: Value) -> Value {
     if let Some(map) = spec.as_object_mut()
         && let Some(groups) = map.remove("groups")
     {
@@ -94,11 +94,11 @@ fn label_requirements(selector: &str) -> Vec<Value> {
 
 /// Match conditions of one webhook.
 #[derive(Debug, Default)]
-pub struct MatchConditions(Vec<(String, Program)>);
+pub(crate) struct MatchConditions(Vec<(String, Program)>);
 
 impl MatchConditions {
     /// Compiles the expressions. The error names the invalid one.
-    pub fn new<'a>(expressions: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+    pub(crate) fn new<'a>(expressions: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         static ENV: LazyLock<Env> = LazyLock::new(|| {
             api::cel_library::environment().with_variable("request", REQUEST.clone())
         });
@@ -119,7 +119,7 @@ impl MatchConditions {
     }
 
     /// Returns whether all conditions hold. One that is false decides, even if another one fails.
-    pub fn hold(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Result<bool, String> {
+    pub(crate) fn hold(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Result<bool, String> {
         if self.0.is_empty() {
             return Ok(true);
         }

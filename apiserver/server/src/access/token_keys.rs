@@ -11,7 +11,7 @@ use x509_parser::pem::Pem;
 use crate::error::Error;
 
 /// Key that verifies tokens.
-pub struct Key {
+pub(crate) struct Key {
     pub id: String,
     pub algorithm: Algorithm,
     pub decoding: DecodingKey,
@@ -19,12 +19,12 @@ pub struct Key {
 }
 
 /// Loads the EC or RSA private key that signs tokens.
-pub fn signing_key(path: &Path) -> Result<(EncodingKey, Key), Error> {
+pub(crate) fn signing_key(path: &Path) -> Result<(EncodingKey, Key), Error> {
     private_key(&read(path)?).map_err(|why| bad(path, why))
 }
 
 /// Loads all keys of a file; private keys verify too.
-pub fn verifying_keys(path: &Path) -> Result<Vec<Key>, Error> {
+pub(crate) fn verifying_keys(path: &Path) -> Result<Vec<Key>, Error> {
     let bytes = read(path)?;
     let mut keys = Vec::new();
     for block in Pem::iter_from_buffer(&bytes) {

@@ -28,7 +28,7 @@ const DELETION_LEEWAY: i64 = 60;
 
 /// The claim `kubernetes.io`: objects that the token is bound to.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Private {
+pub(crate) struct Private {
     /// Namespace of the ServiceAccount.
     #[serde(default)]
     pub namespace: String,
@@ -45,7 +45,7 @@ pub struct Private {
 
 /// Reference to an object by name and uid.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Ref {
+pub(crate) struct Ref {
     pub name: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
@@ -96,7 +96,7 @@ impl Audience {
 
 /// Request for a new token.
 #[derive(Debug, Clone, Default)]
-pub struct Grant {
+pub(crate) struct Grant {
     /// Objects that the token is bound to.
     pub private: Private,
     pub audiences: Vec<String>,
@@ -105,7 +105,7 @@ pub struct Grant {
 }
 
 /// Issuer and authenticator of ServiceAccount tokens.
-pub struct Tokens {
+pub(crate) struct Tokens {
     /// Accepted issuers; the first one is in the tokens of this server.
     issuers: Vec<String>,
     signing: Option<(EncodingKey, Algorithm, String)>,
@@ -116,7 +116,7 @@ pub struct Tokens {
 
 impl Tokens {
     /// Loads the configured keys.
-    pub fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
         let mut all = Vec::new();
         let mut signing = None;
         if !config.signing_key.as_os_str().is_empty() {
@@ -137,17 +137,17 @@ impl Tokens {
     }
 
     /// Issuer of this server's tokens.
-    pub fn issuer(&self) -> &str {
+    pub(crate) fn issuer(&self) -> &str {
         &self.issuers[0]
     }
 
     /// Accepted issuers.
-    pub fn issuers(&self) -> &[String] {
+    pub(crate) fn issuers(&self) -> &[String] {
         &self.issuers
     }
 
     /// JSON Web Key Set with the public keys.
-    pub fn jwks(&self) -> Value {
+    pub(crate) fn jwks(&self) -> Value {
         let keys: Vec<Value> = self
             .keys
             .iter()
@@ -163,7 +163,7 @@ impl Tokens {
     }
 
     /// Signature algorithms of the keys.
-    pub fn algorithms(&self) -> Vec<String> {
+    pub(crate) fn algorithms(&self) -> Vec<String> {
         let mut names: Vec<String> =
             self.keys.iter().map(|key| format!("{:?}", key.algorithm)).collect();
         names.sort();
@@ -172,7 +172,7 @@ impl Tokens {
     }
 
     /// Issues a token; returns it with its expiry in seconds since 1970.
-    pub fn issue(&self, grant: Grant) -> Result<(String, i64), String> {
+    pub(crate) fn issue(&self, grant: Grant) -> Result<(String, i64), String> {
         let Some((key, algorithm, id)) = &self.signing else {
             return Err("this server has no key to sign tokens with".to_owned());
         };

@@ -22,7 +22,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Webhook outside the cluster.
 #[derive(Debug)]
-pub struct Webhook {
+pub(crate) struct Webhook {
     https: Https,
     url: String,
     token: Option<String>,
@@ -34,7 +34,7 @@ pub struct Webhook {
 
 /// Reason why a webhook gave no answer.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{0}")]
     Https(#[from] https::Error),
     #[error("reading {}: {source}", .path.display())]
@@ -47,7 +47,7 @@ pub enum Error {
 
 impl Webhook {
     /// Reads a kubeconfig file. Changed certificates are reloaded.
-    pub fn load(path: &Path, timeout: Duration) -> Result<Self, client::Error> {
+    pub(crate) fn load(path: &Path, timeout: Duration) -> Result<Self, client::Error> {
         let config = kubeconfig::load(path)?;
         let server = config.servers.first();
         let mut url = server
@@ -66,7 +66,7 @@ impl Webhook {
 
     /// Posts a review and returns the webhook's copy of it. Repeats the request if the webhook is overloaded or has an
     /// internal error.
-    pub async fn review(&self, review: &Value) -> Result<Value, Error> {
+    pub(crate) async fn review(&self, review: &Value) -> Result<Value, Error> {
         let body = Bytes::from(review.to_string());
         let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
         for _ in 1..ATTEMPTS {
@@ -81,7 +81,7 @@ impl Webhook {
     }
 
     /// Posts a JSON document once and returns the response's body.
-    pub async fn post(&self, body: Bytes) -> Result<Bytes, Error> {
+    pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, Error> {
         let mut request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json");

@@ -8,7 +8,7 @@ use crate::fields;
 
 /// Match conditions of one webhook or policy.
 #[derive(Debug)]
-pub struct Conditions {
+pub(crate) struct Conditions {
     expressions: Vec<Expression>,
     /// A write for which a condition fails passes (`failurePolicy: Ignore`).
     ignores_failure: bool,
@@ -16,7 +16,7 @@ pub struct Conditions {
 
 impl Conditions {
     /// Compiles `matchConditions`.
-    pub fn new(spec: &Value, environment: &Environment) -> Self {
+    pub(crate) fn new(spec: &Value, environment: &Environment) -> Self {
         let conditions = fields::list(spec, "/matchConditions").iter();
         let compile = |condition: &Value| {
             Expression::new(fields::text(condition, "/expression"), environment, Output::Bool)
@@ -27,12 +27,12 @@ impl Conditions {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.expressions.is_empty()
     }
 
     /// Returns whether all conditions hold. One that is false decides, even if another one fails.
-    pub fn hold(&self, variables: &Variables) -> Result<bool, String> {
+    pub(crate) fn hold(&self, variables: &Variables) -> Result<bool, String> {
         if self.is_empty() {
             return Ok(true);
         }

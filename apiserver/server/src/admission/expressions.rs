@@ -14,7 +14,7 @@ use crate::kind::Kind;
 
 /// Values of `object`, `oldObject`, `request`, `namespaceObject` and `params`.
 #[derive(Debug)]
-pub struct Variables {
+pub(crate) struct Variables {
     object: Value,
     old: Value,
     request: Value,
@@ -28,7 +28,7 @@ pub struct Variables {
 
 /// An expression with its source.
 #[derive(Debug)]
-pub struct Expression {
+pub(crate) struct Expression {
     pub source: String,
     /// The error of one that an earlier version accepted.
     program: Result<Program, String>,
@@ -36,11 +36,11 @@ pub struct Expression {
 
 /// Cost that the expressions of a request may still have.
 #[derive(Debug)]
-pub struct Budget(u64);
+pub(crate) struct Budget(u64);
 
 impl Variables {
     /// Variables for a webhook or policy that sees the write as `kind`.
-    pub async fn new(
+    pub(crate) async fn new(
         review: &Review<'_>,
         kind: &Kind,
         object: Option<&Value>,
@@ -75,7 +75,7 @@ impl Variables {
     }
 
     /// Runs an evaluation, again as often as it lacks an authorization decision.
-    pub async fn evaluate<T>(&self, review: &Review<'_>, run: impl Fn(&Self) -> T) -> T {
+    pub(crate) async fn evaluate<T>(&self, review: &Review<'_>, run: impl Fn(&Self) -> T) -> T {
         loop {
             let result = run(self);
             let pending = self.authorizer.take_pending();
@@ -90,7 +90,7 @@ impl Variables {
     }
 
     /// Variables of a policy's expressions, with those that the policy defines.
-    pub fn policy_activation<'a>(
+    pub(crate) fn policy_activation<'a>(
         &'a self,
         variables: &'a [(String, Expression)],
     ) -> Result<Activation<'a>, cel::Error> {
@@ -104,7 +104,7 @@ impl Variables {
     }
 
     /// Variables of an evaluation.
-    pub fn activation(&self) -> Result<Activation<'_>, cel::Error> {
+    pub(crate) fn activation(&self) -> Result<Activation<'_>, cel::Error> {
         let mut activation = Activation::new();
         for (name, value) in [
             ("object", &self.object),
@@ -149,17 +149,17 @@ async fn decide(review: &Review<'_>, check: &Check) -> Decision {
 }
 
 impl Expression {
-    pub fn new(source: &str, environment: &Environment, output: Output) -> Self {
+    pub(crate) fn new(source: &str, environment: &Environment, output: Output) -> Self {
         Self { source: source.to_owned(), program: environment.compile(source, output) }
     }
 
     /// The program, unless the expression has errors.
-    pub fn program(&self) -> Option<&Program> {
+    pub(crate) fn program(&self) -> Option<&Program> {
         self.program.as_ref().ok()
     }
 
     /// Evaluates the expression. The error is the message for the client.
-    pub fn evaluate<'a>(
+    pub(crate) fn evaluate<'a>(
         &'a self,
         activation: &mut Activation<'a>,
         budget: &mut Budget,
@@ -184,12 +184,12 @@ impl Expression {
 
 impl Budget {
     /// Budget of the match conditions of one webhook or policy.
-    pub const fn match_conditions() -> Self {
+    pub(crate) const fn match_conditions() -> Self {
         Self(limits::MATCH_CONDITIONS)
     }
 
     /// Budget of the other expressions of one policy.
-    pub const fn policy() -> Self {
+    pub(crate) const fn policy() -> Self {
         Self(limits::PER_REQUEST)
     }
 }

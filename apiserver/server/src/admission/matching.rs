@@ -14,7 +14,7 @@ const EXEMPT_GROUP: &str = "admissionregistration.k8s.io";
 
 /// Conditions on a write.
 #[derive(Debug)]
-pub struct Matcher {
+pub(crate) struct Matcher {
     rules: Vec<Rule>,
     excluded: Vec<Rule>,
     namespaces: Labels,
@@ -36,7 +36,7 @@ struct Rule {
 
 impl Matcher {
     /// Reads `rules` (or `resourceRules` and `excludeResourceRules`), both selectors and `matchPolicy`.
-    pub fn new(spec: &Value) -> Result<Self, api::selector::Error> {
+    pub(crate) fn new(spec: &Value) -> Result<Self, api::selector::Error> {
         let selector = |path| match spec.pointer(path) {
             Some(selector) if !selector.is_null() => Labels::from_selector(selector),
             _ => Ok(Labels::everything()),
@@ -66,7 +66,7 @@ impl Matcher {
 
     /// Returns the kind as which the write is seen, which may be another version of the written one; `None` if the
     /// write does not match.
-    pub async fn matches(
+    pub(crate) async fn matches(
         &self,
         review: &Review<'_>,
         object: Option<&Value>,

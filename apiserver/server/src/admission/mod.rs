@@ -23,7 +23,7 @@ mod node_restriction;
 mod persistent_volume_claim_resize;
 mod pod_security;
 mod pod_topology_labels;
-pub mod policy;
+pub(crate) mod policy;
 mod priority;
 mod resource_quota;
 mod resources;
@@ -31,7 +31,7 @@ mod runtime_class;
 mod service_account;
 mod storage_object_in_use_protection;
 mod taint_nodes_by_condition;
-pub mod webhook;
+pub(crate) mod webhook;
 
 use api::facts::{Gvk, Ty};
 use api::status::Status;
@@ -45,11 +45,11 @@ use crate::kind::Kind;
 use crate::request_info::Subresource;
 use crate::rest::Call;
 
-pub use self::resource_quota::charge;
+pub(crate) use self::resource_quota::charge;
 
 /// Operation that admission reviews.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operation {
+pub(crate) enum Operation {
     Create,
     Update,
     Delete,
@@ -59,7 +59,7 @@ pub enum Operation {
 
 impl Operation {
     /// Name in webhook configurations and policies.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Create => "CREATE",
             Self::Update => "UPDATE",
@@ -70,7 +70,7 @@ impl Operation {
 }
 
 /// Write under review.
-pub struct Review<'a> {
+pub(crate) struct Review<'a> {
     pub call: &'a Call,
     pub operation: Operation,
     /// Stored object; `None` for a creation.
@@ -93,7 +93,7 @@ struct Invocations {
 
 /// Admission plugin.
 #[async_trait]
-pub trait Plugin: Send + Sync {
+pub(crate) trait Plugin: Send + Sync {
     /// Whether the plugin reviews a write.
     fn handles(&self, review: &Review<'_>) -> bool;
 
@@ -113,7 +113,7 @@ pub trait Plugin: Send + Sync {
 }
 
 /// All plugins by their names in `--disable-admission-plugins`, in the order of their calls.
-pub const PLUGINS: &[(&str, &dyn Plugin)] = &[
+pub(crate) const PLUGINS: &[(&str, &dyn Plugin)] = &[
     ("NamespaceLifecycle", &namespace_lifecycle::NamespaceLifecycle),
     ("LimitRanger", &limit_ranger::LimitRanger),
     ("ServiceAccount", &service_account::ServiceAccount),
@@ -143,6 +143,11 @@ pub const PLUGINS: &[(&str, &dyn Plugin)] = &[
     ("ValidatingAdmissionWebhook", &webhook::ValidatingWebhook),
 ];
 
+/// Whether an admission plugin of this name is built in.
+pub fn is_admission_plugin(name: &str) -> bool {
+    PLUGINS.iter().any(|(known, _)| *known == name)
+}
+
 /// Enabled plugins that review a write.
 fn plugins<'r>(review: &'r Review<'_>) -> impl Iterator<Item = &'static dyn Plugin> + 'r {
     let disabled = &review.call.server.config.disabled_admission_plugins;
@@ -155,7 +160,7 @@ fn plugins<'r>(review: &'r Review<'_>) -> impl Iterator<Item = &'static dyn Plug
 }
 
 impl<'a> Review<'a> {
-    pub fn new(
+    pub(crate) fn new(
         call: &'a Call,
         operation: Operation,
         old: Option<&'a Value>,
@@ -184,13 +189,13 @@ impl<'a> Review<'a> {
     }
 
     /// Type of the object under review: that of the subresource where it has its own, such as a Binding.
-    pub fn ty<'k>(&self, kind: &'k Kind) -> Ty<'k> {
+    pub(crate) fn ty<'k>(&self, kind: &'k Kind) -> Ty<'k> {
         let own = kind.subresource(self.subresource().as_str()).and_then(|part| part.ty);
         own.map_or_else(|| kind.ty(), |id| api::facts::registry().ty(id))
     }
 
     /// Kind of the object under review.
-    pub fn gvk(&self, kind: &Kind) -> Gvk<'static> {
+    pub(crate) fn gvk(&self, kind: &Kind) -> Gvk<'static> {
         let own = kind.subresource(self.subresource().as_str()).map(|part| part.kind);
         own.filter(|own| !own.kind.is_empty()).unwrap_or_else(|| kind.gvk())
     }
@@ -198,39 +203,39 @@ impl<'a> Review<'a> {
 
 impl Review<'_> {
     /// Whether the write is to this resource and not to a subresource.
-    pub fn is(&self, group: &str, plural: &str) -> bool {
+    pub(crate) fn is(&self, group: &str, plural: &str) -> bool {
         self.is_resource(group, plural) && self.subresource().is_none()
     }
 
     /// Whether the write is to this resource or one of its subresources.
-    pub fn is_resource(&self, group: &str, plural: &str) -> bool {
+    pub(crate) fn is_resource(&self, group: &str, plural: &str) -> bool {
         self.call.kind.is(group, plural)
     }
 
-    pub fn subresource(&self) -> &Subresource {
+    pub(crate) fn subresource(&self) -> &Subresource {
         &self.call.info.subresource
     }
 
     /// Whether the write creates an object of this resource.
-    pub fn creates(&self, group: &str, plural: &str) -> bool {
+    pub(crate) fn creates(&self, group: &str, plural: &str) -> bool {
         self.operation == Operation::Create && self.is(group, plural)
     }
 
     /// Name in the request, or that of the new object.
-    pub fn name<'b>(&'b self, object: Option<&'b Value>) -> &'b str {
+    pub(crate) fn name<'b>(&'b self, object: Option<&'b Value>) -> &'b str {
         let own = object.map(|object| fields::text(object, "/metadata/name")).unwrap_or_default();
         if own.is_empty() { &self.call.info.name } else { own }
     }
 
     /// 403 with upstream's message and this reason.
-    pub fn forbidden(&self, object: Option<&Value>, why: &str) -> Status {
+    pub(crate) fn forbidden(&self, object: Option<&Value>, why: &str) -> Status {
         let resource = &self.call.kind.resource;
         Status::forbidden(resource.group, resource.plural, self.name(object), why)
     }
 }
 
 /// Runs the mutating pass of all plugins.
-pub async fn mutate(
+pub(crate) async fn mutate(
     call: &Call,
     operation: Operation,
     mut object: Option<&mut Value>,
@@ -251,7 +256,7 @@ pub async fn mutate(
 }
 
 /// Runs the validating pass of all plugins.
-pub async fn validate(
+pub(crate) async fn validate(
     call: &Call,
     operation: Operation,
     object: Option<&Value>,

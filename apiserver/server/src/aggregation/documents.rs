@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::Registry;
 
 /// Versions of the aggregated groups, best first.
-pub fn groups(registry: &Registry) -> BTreeMap<String, Vec<String>> {
+pub(crate) fn groups(registry: &Registry) -> BTreeMap<String, Vec<String>> {
     let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for service in registry.all().iter() {
         groups.entry(service.group.clone()).or_default().push(service.version.clone());
@@ -16,7 +16,7 @@ pub fn groups(registry: &Registry) -> BTreeMap<String, Vec<String>> {
 }
 
 /// `/apis/GROUP`
-pub fn group(registry: &Registry, name: &str) -> Option<Value> {
+pub(crate) fn group(registry: &Registry, name: &str) -> Option<Value> {
     let groups = groups(registry);
     let versions: Vec<&str> = groups.get(name)?.iter().map(String::as_str).collect();
     let mut group = api::discovery::group_document(name, &versions);
@@ -26,7 +26,7 @@ pub fn group(registry: &Registry, name: &str) -> Option<Value> {
 }
 
 /// Groups as items of the aggregated discovery document.
-pub fn aggregated(registry: &Registry) -> Vec<Value> {
+pub(crate) fn aggregated(registry: &Registry) -> Vec<Value> {
     let resources = registry.resources.lock().clone();
     let groups = groups(registry).into_iter().map(|(group, versions)| {
         let versions: Vec<Value> = versions

@@ -29,21 +29,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Certificate and key as PEM.
-pub type Identity = (Vec<u8>, Vec<u8>);
+pub(crate) type Identity = (Vec<u8>, Vec<u8>);
 
 /// The current identity.
 #[derive(Default)]
-pub struct FrontProxy(ArcSwapOption<Identity>);
+pub(crate) struct FrontProxy(ArcSwapOption<Identity>);
 
 impl FrontProxy {
     /// The client certificate and its key; `None` until the store could be read.
-    pub fn identity(&self) -> Option<Arc<Identity>> {
+    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
         self.0.load_full()
     }
 }
 
 /// Keeps the identity and what aggregated servers know of it up to date until shutdown.
-pub async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<Server>) {
     let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
     let shutdown = server.shutdown.clone();
     let deleted = Arc::new(Notify::new());

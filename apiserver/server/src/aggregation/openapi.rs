@@ -18,7 +18,7 @@ use crate::server::Server;
 
 /// Documents of one APIService.
 #[derive(Default)]
-pub struct Documents {
+pub(crate) struct Documents {
     /// URLs of the v3 documents by path, such as `apis/GROUP/VERSION`; `None` if the server has no v3 documents.
     v3: Option<BTreeMap<String, String>>,
     v2: Arc<V2>,
@@ -80,7 +80,7 @@ impl Registry {
 }
 
 /// URLs of the v3 documents of aggregated servers, by path.
-pub fn index(registry: &Registry) -> BTreeMap<String, String> {
+pub(crate) fn index(registry: &Registry) -> BTreeMap<String, String> {
     let mut urls = BTreeMap::new();
     for (service, documents) in registry.documents() {
         let converted = || {
@@ -96,14 +96,18 @@ pub fn index(registry: &Registry) -> BTreeMap<String, String> {
 }
 
 /// The APIService whose server has the v3 document at a path such as `/openapi/v3/apis/GROUP/VERSION`.
-pub fn server_of(registry: &Registry, path: &str) -> Option<Arc<Service>> {
+pub(crate) fn server_of(registry: &Registry, path: &str) -> Option<Arc<Service>> {
     let path = path.strip_prefix("/openapi/v3/")?;
     let has = |documents: &Documents| documents.v3.as_ref().is_some_and(|v3| v3.contains_key(path));
     registry.documents().into_iter().find(|(_, one)| has(one)).map(|(service, _)| service)
 }
 
 /// The compressed v3 document that was converted from a server's v2 document, and its hash.
-pub fn converted(registry: &Registry, group: &str, version: &str) -> Option<(Bytes, String)> {
+pub(crate) fn converted(
+    registry: &Registry,
+    group: &str,
+    version: &str,
+) -> Option<(Bytes, String)> {
     let service = registry.find(group, version)?;
     let documents = registry.openapi.lock().get(&service.name)?.clone();
     if documents.v3.is_some() || documents.v2.hash.is_empty() {
@@ -114,13 +118,13 @@ pub fn converted(registry: &Registry, group: &str, version: &str) -> Option<(Byt
 }
 
 /// Hashes of the parts that [`merge_v2`] adds.
-pub fn v2_hashes(registry: &Registry) -> Vec<String> {
+pub(crate) fn v2_hashes(registry: &Registry) -> Vec<String> {
     let hashes = registry.documents().into_iter().map(|(_, one)| one.v2.hash.clone());
     hashes.filter(|hash| !hash.is_empty()).collect()
 }
 
 /// Adds the group-versions of aggregated servers to a v2 document.
-pub fn merge_v2(registry: &Registry, document: &mut Value) {
+pub(crate) fn merge_v2(registry: &Registry, document: &mut Value) {
     for (_, documents) in registry.documents() {
         if !documents.v2.hash.is_empty() {
             merge::merge(document, documents.v2.document.clone());

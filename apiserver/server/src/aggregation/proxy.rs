@@ -17,7 +17,7 @@ const PREFIX: &str = "x-remote-";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Passes a request on.
-pub async fn serve(
+pub(crate) async fn serve(
     server: &Server,
     service: &Service,
     request: Authenticated,
@@ -36,7 +36,7 @@ pub async fn serve(
 }
 
 /// Replaces the identity headers by those of the authenticated user.
-pub fn identify(headers: &mut HeaderMap, user: &UserInfo) {
+pub(crate) fn identify(headers: &mut HeaderMap, user: &UserInfo) {
     let given: Vec<HeaderName> =
         headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).cloned().collect();
     for name in given {

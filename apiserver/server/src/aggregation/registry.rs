@@ -21,7 +21,7 @@ const DEFAULT_PORT: i64 = 443;
 
 /// An APIService that another server serves.
 #[derive(Debug, Clone)]
-pub struct Service {
+pub(crate) struct Service {
     pub name: String,
     pub group: String,
     pub version: String,
@@ -32,7 +32,7 @@ pub struct Service {
 
 /// All such APIServices by name, and what their servers serve.
 #[derive(Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     by_name: Mutex<BTreeMap<String, Arc<Service>>>,
     services: ArcSwap<Vec<Arc<Service>>>,
     /// Resource lists of the servers, by APIService.
@@ -44,7 +44,7 @@ pub struct Registry {
 
 impl Registry {
     /// Follows the APIServices until shutdown.
-    pub fn start(server: &Arc<Server>) {
+    pub(crate) fn start(server: &Arc<Server>) {
         let prefix = keys::prefix(&keys::folder(GROUP, "apiservices"), None);
         let (storage, shutdown) = (server.storage.clone(), server.shutdown.clone());
         let following = follow::follow(storage, prefix, server.aggregation.clone(), shutdown);
@@ -54,13 +54,13 @@ impl Registry {
     }
 
     /// The APIService of a group-version.
-    pub fn find(&self, group: &str, version: &str) -> Option<Arc<Service>> {
+    pub(crate) fn find(&self, group: &str, version: &str) -> Option<Arc<Service>> {
         let services = self.services.load();
         services.iter().find(|one| one.group == group && one.version == version).cloned()
     }
 
     /// All APIServices, best first.
-    pub fn all(&self) -> Arc<Vec<Arc<Service>>> {
+    pub(crate) fn all(&self) -> Arc<Vec<Arc<Service>>> {
         self.services.load_full()
     }
 

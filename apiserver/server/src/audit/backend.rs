@@ -17,7 +17,7 @@ const TRUNCATED: &str = "audit.k8s.io/truncated";
 
 /// Event with its JSON text.
 #[derive(Debug, Clone)]
-pub struct Record {
+pub(crate) struct Record {
     pub(super) event: Arc<Event>,
     pub json: Arc<str>,
 }
@@ -45,7 +45,7 @@ impl Record {
 
 /// Destination of events.
 #[async_trait]
-pub trait Sink: Send + Sync + 'static {
+pub(crate) trait Sink: Send + Sync + 'static {
     /// Name in metrics.
     fn plugin(&self) -> &'static str;
     /// Whether batches may be written at the same time.
@@ -54,7 +54,7 @@ pub trait Sink: Send + Sync + 'static {
 }
 
 /// Sink with its delivery.
-pub struct Backend {
+pub(crate) struct Backend {
     sink: Arc<dyn Sink>,
     mode: Mode,
     truncate: Option<Truncate>,
@@ -79,7 +79,7 @@ async fn write(sink: &dyn Sink, records: &[Record]) -> bool {
 
 impl Backend {
     /// Creates a backend; in batch mode, starts its task.
-    pub fn start(sink: Arc<dyn Sink>, delivery: &Delivery) -> Self {
+    pub(crate) fn start(sink: Arc<dyn Sink>, delivery: &Delivery) -> Self {
         let queue = (delivery.mode == Mode::Batch).then(|| {
             let (queue, messages) = mpsc::channel(delivery.buffer_size.max(1));
             let batches = Batches {
@@ -95,7 +95,7 @@ impl Backend {
     }
 
     /// Delivers or queues an event. Returns `false` if a strict backend has lost it.
-    pub async fn process(&self, record: &Record) -> bool {
+    pub(crate) async fn process(&self, record: &Record) -> bool {
         let limit = self.truncate.map_or(usize::MAX, |truncate| truncate.max_event_size);
         let Some(record) = record.truncated(limit) else {
             metrics::SHARED.lost("truncate", 1, "event is too large even after truncating");
@@ -113,7 +113,7 @@ impl Backend {
     }
 
     /// Waits until all queued events are delivered or lost.
-    pub async fn flush(&self) {
+    pub(crate) async fn flush(&self) {
         let Some(queue) = &self.queue else { return };
         let (done, flushed) = oneshot::channel();
         if queue.send(Message::Flush(done)).await.is_ok() {

@@ -22,7 +22,7 @@ const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 const PARSED_TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.f";
 const SECONDS_PER_DAY: i64 = 86_400;
 
-pub struct Log {
+pub(crate) struct Log {
     format: Format,
     output: Mutex<Output>,
 }
@@ -44,7 +44,7 @@ struct LogFile {
 
 impl Log {
     /// Opens the file, and creates it and its directory if they are missing.
-    pub fn open(config: &LogConfig) -> io::Result<Self> {
+    pub(crate) fn open(config: &LogConfig) -> io::Result<Self> {
         let output = match config.path.to_str() {
             Some("-") => Output::Stdout,
             _ => Output::File(LogFile::open(config)?),

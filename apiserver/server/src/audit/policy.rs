@@ -14,7 +14,7 @@ const KIND: Kind = Kind { group: "audit.k8s.io", versions: &["v1"], kind: "Polic
 
 /// Amount of data in an event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub enum Level {
+pub(crate) enum Level {
     /// No event.
     #[default]
     None,
@@ -27,7 +27,7 @@ pub enum Level {
 
 /// Point in the handling of a request that gives an event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub enum Stage {
+pub(crate) enum Stage {
     #[default]
     RequestReceived,
     ResponseStarted,
@@ -50,7 +50,7 @@ const STAGES: [(&str, Stage); 4] = [
 
 /// Decision of the policy about a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Handling {
+pub(crate) struct Handling {
     pub level: Level,
     pub omit_stages: Vec<Stage>,
     /// Remove `metadata.managedFields` from objects.
@@ -58,7 +58,7 @@ pub struct Handling {
 }
 
 #[derive(Debug)]
-pub struct Policy {
+pub(crate) struct Policy {
     rules: Vec<(Rule, Handling)>,
     default: Handling,
 }
@@ -99,14 +99,14 @@ struct GroupResources {
 
 impl Level {
     /// Name in policies and events.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         LEVELS.iter().find(|(_, level)| *level == self).map_or("", |(name, _)| name)
     }
 }
 
 impl Policy {
     /// Loads and validates a policy.
-    pub fn load(path: &Path) -> Result<Self, String> {
+    pub(crate) fn load(path: &Path) -> Result<Self, String> {
         let place = path.display();
         let text = std::fs::read(path).map_err(|error| {
             format!("failed to read file path {:?}: {error}", place.to_string())
@@ -115,7 +115,7 @@ impl Policy {
     }
 
     /// Parses a policy in YAML or JSON.
-    pub fn parse(text: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(text: &[u8]) -> Result<Self, String> {
         let (file, problems): (File, _) =
             decode_lenient(text, KIND).map_err(|error| format!("failed decoding: {error}"))?;
         if !problems.is_empty() {
@@ -153,7 +153,7 @@ impl Policy {
     }
 
     /// Decides about a request; `user` is `None` if authentication has failed.
-    pub fn decide(&self, user: Option<&UserInfo>, request: &Attributes<'_>) -> &Handling {
+    pub(crate) fn decide(&self, user: Option<&UserInfo>, request: &Attributes<'_>) -> &Handling {
         let found = self.rules.iter().find(|(rule, _)| rule.matches(user, request));
         found.map_or(&self.default, |(_, handling)| handling)
     }

@@ -23,7 +23,7 @@ tokio::task_local! {
 }
 
 /// Event of a request that is still handled. Dropping the trail of a long-running request completes it.
-pub struct Trail {
+pub(crate) struct Trail {
     audit: Arc<Audit>,
     info: RequestInfo,
     state: Mutex<State>,
@@ -41,7 +41,7 @@ struct State {
 
 impl Trail {
     /// Starts the trail of a request.
-    pub fn start(
+    pub(crate) fn start(
         audit: &Arc<Audit>,
         request: &Incoming,
         info: &RequestInfo,
@@ -189,7 +189,7 @@ impl Drop for Trail {
 }
 
 /// Runs the handler of a request with its trail, and records the end. Without a trail, only runs the handler.
-pub async fn observe(
+pub(crate) async fn observe(
     trail: Option<Arc<Trail>>,
     handler: impl Future<Output = Response<Body>>,
 ) -> Response<Body> {
@@ -199,7 +199,7 @@ pub async fn observe(
 }
 
 /// Trail of the current request, to be held by a task that continues it.
-pub fn current() -> Option<Arc<Trail>> {
+pub(crate) fn current() -> Option<Arc<Trail>> {
     CURRENT.try_with(Arc::clone).ok()
 }
 
@@ -209,7 +209,7 @@ fn add(level: Level, change: impl FnOnce(&mut Event, &Handling)) {
 }
 
 /// Whether the current request is recorded at this level or above.
-pub fn is_at(level: Level) -> bool {
+pub(crate) fn is_at(level: Level) -> bool {
     let mut is_at = false;
     add(level, |_, _| is_at = true);
     is_at
@@ -217,7 +217,7 @@ pub fn is_at(level: Level) -> bool {
 
 /// Applies the policy to the authenticated request and records its first stage. Fails if a strict backend can't store
 /// the event.
-pub async fn received(user: &UserInfo) -> Result<(), Status> {
+pub(crate) async fn received(user: &UserInfo) -> Result<(), Status> {
     let Some(trail) = current() else { return Ok(()) };
     trail.evaluate(Some(user));
     if trail.process(Stage::RequestReceived).await {
@@ -228,25 +228,25 @@ pub async fn received(user: &UserInfo) -> Result<(), Status> {
 }
 
 /// Adds an annotation; the first value of a key stays.
-pub fn annotate(key: impl Into<String>, value: impl Into<String>) {
+pub(crate) fn annotate(key: impl Into<String>, value: impl Into<String>) {
     add(Level::Metadata, |event, _| {
         event.annotations.entry(key.into()).or_insert_with(|| value.into());
     });
 }
 
 /// Records the decision of the authorizers.
-pub fn authorized(verdict: &Verdict) {
+pub(crate) fn authorized(verdict: &Verdict) {
     annotate("authorization.k8s.io/decision", if verdict.allowed { "allow" } else { "forbid" });
     annotate("authorization.k8s.io/reason", verdict.reason.as_str());
 }
 
 /// Records the user that a request acts as.
-pub fn impersonated(user: &UserInfo) {
+pub(crate) fn impersonated(user: &UserInfo) {
     add(Level::Metadata, |event, _| event.impersonated_user = Some(event::user(user)));
 }
 
 /// Records the verb that allowed a constrained impersonation.
-pub fn constraint(verb: &str) {
+pub(crate) fn constraint(verb: &str) {
     add(Level::Metadata, |event, _| {
         let impersonation_constraint = verb.to_owned();
         event.authentication_metadata =
@@ -255,7 +255,7 @@ pub fn constraint(verb: &str) {
 }
 
 /// Records the decoded object of a request.
-pub fn request(object: &Value) {
+pub(crate) fn request(object: &Value) {
     add(Level::Metadata, |event, handling| {
         let target = event.object_ref.get_or_insert_default();
         for (path, known) in [
@@ -279,7 +279,7 @@ pub fn request(object: &Value) {
 }
 
 /// Records the body of a request as it is: a patch, in JSON or YAML.
-pub fn request_body(body: &[u8]) {
+pub(crate) fn request_body(body: &[u8]) {
     add(Level::Request, |event, _| {
         event.request_object = event::raw(body).or_else(|| {
             let (value, _) = api::codec::parse(body, api::codec::ContentType::Yaml).ok()?;
@@ -289,7 +289,7 @@ pub fn request_body(body: &[u8]) {
 }
 
 /// Records a Status that is the response.
-pub fn status(status: &Status) {
+pub(crate) fn status(status: &Status) {
     add(Level::Metadata, |event, _| {
         let result = if status.is_success() { "Success" } else { "Failure" };
         event.response_status = Some(ResponseStatus {
@@ -304,7 +304,7 @@ pub fn status(status: &Status) {
 }
 
 /// Records the object of the response, as JSON.
-pub fn response(json: &[u8]) {
+pub(crate) fn response(json: &[u8]) {
     add(Level::RequestResponse, |event, handling| {
         event.response_object = if handling.omit_managed_fields {
             let object = serde_json::from_slice(json).map(without_managed_fields);
@@ -316,7 +316,7 @@ pub fn response(json: &[u8]) {
 }
 
 /// Records a panic of the handler.
-pub fn panicked(text: &str) {
+pub(crate) fn panicked(text: &str) {
     let _ = CURRENT.try_with(|trail| trail.state.lock().panic = Some(text.to_owned()));
 }
 

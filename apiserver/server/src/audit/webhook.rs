@@ -16,13 +16,13 @@ const ATTEMPTS: usize = 5;
 /// Growth of the delay between attempts.
 const BACKOFF_FACTOR: f64 = 1.5;
 
-pub struct Webhook {
+pub(crate) struct Webhook {
     client: Client,
     initial_backoff: Duration,
 }
 
 impl Webhook {
-    pub fn new(config: &WebhookConfig) -> Result<Self, String> {
+    pub(crate) fn new(config: &WebhookConfig) -> Result<Self, String> {
         let client = Client::load(&config.config_file, TIMEOUT);
         let client = client.map_err(|error| stdx::chain(&error))?;
         Ok(Self { client, initial_backoff: config.initial_backoff })

@@ -15,7 +15,7 @@ use crate::streaming::forward::error_text;
 const PROTOCOL: &str = "trireme-pipe";
 
 /// Connects to a port of a Pod.
-pub async fn open(server: &Server, pod: &Value, port: u16) -> Result<Box<dyn Io>, Status> {
+pub(crate) async fn open(server: &Server, pod: &Value, port: u16) -> Result<Box<dyn Io>, Status> {
     let node = fields::text(pod, "/spec/nodeName");
     if node.is_empty() || fields::text(pod, "/status/podIP").is_empty() {
         return Err(Status::bad_request("address not allowed"));

@@ -19,11 +19,11 @@ const MAX_IDLE: usize = 16;
 /// Age after which an idle connection, and what is known of its backend, is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Largest response that is read into memory.
-pub const MAX_RESPONSE: usize = 6 << 20;
+pub(crate) const MAX_RESPONSE: usize = 6 << 20;
 
 /// TLS settings and idle connections of all backends.
 #[derive(Default)]
-pub struct Pool {
+pub(crate) struct Pool {
     backends: Mutex<HashMap<Backend, Connections>>,
 }
 
@@ -36,7 +36,7 @@ struct Connections {
 
 impl Pool {
     /// Sends a request with a body that can be repeated, and reads the whole response.
-    pub async fn call(
+    pub(crate) async fn call(
         &self,
         server: &Server,
         backend: &Backend,
@@ -62,7 +62,7 @@ impl Pool {
     }
 
     /// Opens a connection of the caller's own.
-    pub async fn open(
+    pub(crate) async fn open(
         &self,
         server: &Server,
         backend: &Backend,

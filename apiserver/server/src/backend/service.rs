@@ -15,7 +15,7 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// A ready endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Endpoint {
+pub(crate) enum Endpoint {
     /// A Pod of the Service's namespace.
     Pod { name: String, port: u16 },
     /// An address that belongs to no Pod.
@@ -23,7 +23,7 @@ pub enum Endpoint {
 }
 
 /// Connects to a ready endpoint of a Service, by the number of the Service's port.
-pub async fn connect(
+pub(crate) async fn connect(
     server: &Server,
     namespace: &str,
     name: &str,
@@ -53,7 +53,7 @@ pub async fn connect(
 }
 
 /// Connects to an endpoint; returns its address as a `Host` header too.
-pub async fn open(
+pub(crate) async fn open(
     server: &Server,
     namespace: &str,
     endpoint: &Endpoint,
@@ -96,7 +96,11 @@ fn is_global_unicast(ip: IpAddr) -> bool {
 }
 
 /// A Service by its name.
-pub async fn find(server: &Server, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
+pub(crate) async fn find(
+    server: &Server,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<Value>, Status> {
     let key = keys::object(&keys::folder("", "services"), namespace, name);
     let Some(item) = server.storage.get_for_update(&key, false).await? else { return Ok(None) };
     let service = document::decode(&item.value, item.revision);
@@ -104,7 +108,7 @@ pub async fn find(server: &Server, namespace: &str, name: &str) -> Result<Option
 }
 
 /// Ready endpoints of a Service's port, by the port's name; in random order.
-pub async fn endpoints(
+pub(crate) async fn endpoints(
     server: &Server,
     namespace: &str,
     service: &str,

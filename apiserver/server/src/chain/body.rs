@@ -14,7 +14,7 @@ const MAX_DISCARDED_BYTES: usize = 16 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads a body; 413 above the limit.
-pub async fn read(mut body: Body) -> Result<Bytes, Status> {
+pub(crate) async fn read(mut body: Body) -> Result<Bytes, Status> {
     let mut whole = BytesMut::new();
     let mut total = 0;
     while let Some(frame) = body.frame().await {

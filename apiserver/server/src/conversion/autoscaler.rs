@@ -19,16 +19,16 @@ const CURRENT_VALUE: &str = "current";
 
 const V1: Gvk<'static> =
     Gvk { group: "autoscaling", version: "v1", kind: "HorizontalPodAutoscaler" };
-pub const V2: Gvk<'static> = Gvk { version: "v2", ..V1 };
+pub(crate) const V2: Gvk<'static> = Gvk { version: "v2", ..V1 };
 
 /// Rewrites the annotations of a v1 object in their canonical format and removes invalid ones.
-pub fn normalize(object: &mut Value) {
+pub(crate) fn normalize(object: &mut Value) {
     *object = to_v1(to_v2(std::mem::take(object), V2), V1);
 }
 
 /// Sets the defaults of v2 in a v1 object. As upstream, that happens when the object is stored: until then, the defaults
 /// count as changes of a write that doesn't have them.
-pub fn set_defaults(object: &mut Value) {
+pub(crate) fn set_defaults(object: &mut Value) {
     let mut v2 = to_v2(std::mem::take(object), V2);
     let entries = fields::remove(&mut v2, "/metadata/managedFields");
     api::defaults::apply(V2, &mut v2);
@@ -40,7 +40,7 @@ pub fn set_defaults(object: &mut Value) {
 
 /// Restores annotations that a write can't change: the status of v1 is partly in annotations, so a write to the
 /// object keeps those, and a write to its status keeps all others.
-pub fn restore_annotations(object: &mut Value, old: &Value, status: bool) {
+pub(crate) fn restore_annotations(object: &mut Value, old: &Value, status: bool) {
     let kept = if status { [METRICS, BEHAVIOR] } else { [CURRENT_METRICS, CONDITIONS] };
     for annotation in kept {
         fields::copy(object, old, annotation);
@@ -55,7 +55,7 @@ fn remove_empty_annotations(object: &mut Value) {
 }
 
 /// Converts v1 to v2.
-pub fn to_v2(mut object: Value, wanted: Gvk<'_>) -> Value {
+pub(crate) fn to_v2(mut object: Value, wanted: Gvk<'_>) -> Value {
     fields::set(&mut object, "/apiVersion", wanted.api_version());
     let of = |value: Value, value_field| {
         items(value).iter().map(|item| to_v2_metric(item, value_field)).collect()
@@ -95,7 +95,7 @@ pub fn to_v2(mut object: Value, wanted: Gvk<'_>) -> Value {
 }
 
 /// Converts v2 to v1.
-pub fn to_v1(mut object: Value, wanted: Gvk<'_>) -> Value {
+pub(crate) fn to_v1(mut object: Value, wanted: Gvk<'_>) -> Value {
     fields::set(&mut object, "/apiVersion", wanted.api_version());
     let mut others = Vec::new();
     for metric in take_list(&mut object, "/spec/metrics") {

@@ -17,7 +17,7 @@ use crate::kind::Kind;
 const MAX_CALLS: usize = 64;
 
 /// Converter for the objects of one kind.
-pub struct Versions<'k> {
+pub(crate) struct Versions<'k> {
     kind: &'k Kind,
     /// Objects before and after their conversion by the webhook.
     known: Vec<(Value, Value)>,
@@ -27,12 +27,15 @@ pub struct Versions<'k> {
 
 impl<'k> Versions<'k> {
     /// Converter that calls no webhook: custom objects keep their fields.
-    pub fn new(kind: &'k Kind) -> Self {
+    pub(crate) fn new(kind: &'k Kind) -> Self {
         Self { kind, known: Vec::new(), missing: OnceLock::new() }
     }
 
     /// Runs a computation until it had all conversions that it asked for.
-    pub async fn run<T>(kind: &'k Kind, compute: impl Fn(&Versions<'_>) -> T) -> Result<T, Status> {
+    pub(crate) async fn run<T>(
+        kind: &'k Kind,
+        compute: impl Fn(&Versions<'_>) -> T,
+    ) -> Result<T, Status> {
         let mut versions = Self::new(kind);
         for _ in 0..=MAX_CALLS {
             let result = compute(&versions);

@@ -20,7 +20,7 @@ use crate::server::Server;
 use crate::storage::{Compare, Outcome, Range, Txn, keys};
 
 /// Finalizer of a deleted definition whose objects may still be there.
-pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
+pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 /// Interval of attempts while objects with finalizers hold a definition.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Objects that are deleted between two looks at the definition.

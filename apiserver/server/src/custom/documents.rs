@@ -12,7 +12,7 @@ use crate::kind::{Kind, Kinds};
 use crate::server::Server;
 
 /// Versions of the groups that only definitions have, best first.
-pub fn groups(kinds: &Kinds) -> BTreeMap<&'static str, Vec<&'static str>> {
+pub(crate) fn groups(kinds: &Kinds) -> BTreeMap<&'static str, Vec<&'static str>> {
     let mut groups: BTreeMap<&'static str, BTreeSet<&'static str>> = BTreeMap::new();
     for kind in kinds.custom() {
         groups.entry(kind.resource.group).or_default().insert(kind.resource.version);
@@ -26,7 +26,7 @@ pub fn groups(kinds: &Kinds) -> BTreeMap<&'static str, Vec<&'static str>> {
 }
 
 /// OpenAPI v3 document of a group-version of custom resources.
-pub struct OpenApi {
+pub(crate) struct OpenApi {
     /// JSON compressed with gzip.
     pub gz: Bytes,
     pub hash: String,
@@ -34,7 +34,7 @@ pub struct OpenApi {
 
 /// Hashes of the OpenAPI documents by group-version. A hash covers the revisions of the definitions, so that documents
 /// are only built when a client asks for them.
-pub fn openapi_hashes(server: &Server) -> BTreeMap<(&'static str, &'static str), String> {
+pub(crate) fn openapi_hashes(server: &Server) -> BTreeMap<(&'static str, &'static str), String> {
     let mut revisions: BTreeMap<(&'static str, &'static str), Vec<i64>> = BTreeMap::new();
     for entry in server.custom.definitions().values() {
         for kind in entry.kinds() {
@@ -47,7 +47,7 @@ pub fn openapi_hashes(server: &Server) -> BTreeMap<(&'static str, &'static str),
 }
 
 /// Builds the OpenAPI v3 document of a group-version; `None` if no definition has it.
-pub fn openapi(server: &Server, group: &str, version: &str) -> Option<OpenApi> {
+pub(crate) fn openapi(server: &Server, group: &str, version: &str) -> Option<OpenApi> {
     let hash = openapi_hashes(server).remove(&(group, version))?;
     let definitions = server.custom.definitions();
     let of_group =
@@ -58,7 +58,7 @@ pub fn openapi(server: &Server, group: &str, version: &str) -> Option<OpenApi> {
 }
 
 /// The OpenAPI v2 document with the definitions of custom resources.
-pub fn openapi_v2(server: &Server) -> Option<(Value, String)> {
+pub(crate) fn openapi_v2(server: &Server) -> Option<(Value, String)> {
     let definitions = server.custom.definitions();
     let served = definitions.values().filter(|entry| !entry.kinds().is_empty());
     let mut revisions = Vec::new();
@@ -73,7 +73,7 @@ pub fn openapi_v2(server: &Server) -> Option<(Value, String)> {
 }
 
 /// `/apis`, with the groups of other servers.
-pub fn group_list(kinds: &Kinds, others: &BTreeMap<String, Vec<String>>) -> Value {
+pub(crate) fn group_list(kinds: &Kinds, others: &BTreeMap<String, Vec<String>>) -> Value {
     let mut list = discovery::group_list();
     if let Some(all) = list["groups"].as_array_mut() {
         let custom = groups(kinds);
@@ -87,7 +87,7 @@ pub fn group_list(kinds: &Kinds, others: &BTreeMap<String, Vec<String>>) -> Valu
 }
 
 /// `/apis/GROUP`
-pub fn group(kinds: &Kinds, name: &str) -> Option<Value> {
+pub(crate) fn group(kinds: &Kinds, name: &str) -> Option<Value> {
     if let Some(group) = discovery::group(name) {
         return Some(group);
     }
@@ -98,7 +98,7 @@ pub fn group(kinds: &Kinds, name: &str) -> Option<Value> {
 }
 
 /// `/apis/GROUP/VERSION`
-pub fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
+pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
     if let Some(list) = discovery::resource_list(group, version) {
         return Some(list);
     }
@@ -129,7 +129,7 @@ fn of_version<'k>(kinds: &'k Kinds, group: &str, version: &str) -> Vec<&'k Arc<K
 }
 
 /// The aggregated form of `/apis`.
-pub fn aggregated(kinds: &Kinds) -> Value {
+pub(crate) fn aggregated(kinds: &Kinds) -> Value {
     let mut document = discovery::apis().clone();
     let custom = groups(kinds).into_iter().map(|(group, versions)| {
         let versions: Vec<Value> = versions

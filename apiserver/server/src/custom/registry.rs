@@ -26,7 +26,7 @@ pub(crate) const PLURAL: &str = "customresourcedefinitions";
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All definitions.
-pub struct Registry {
+pub(crate) struct Registry {
     state: Mutex<State>,
     /// Revision of the last change, for requests that wait for it.
     reached: watch::Sender<i64>,
@@ -40,7 +40,7 @@ struct State {
 
 /// One definition.
 #[derive(Clone)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The stored object as text: a parsed schema takes ten times as much memory.
     stored: Bytes,
     /// The object without the schemas of its versions.
@@ -59,7 +59,7 @@ impl Default for Registry {
 
 impl Registry {
     /// Follows the definitions until shutdown, and looks after them while this replica leads the store.
-    pub fn start(server: &Arc<Server>) {
+    pub(crate) fn start(server: &Arc<Server>) {
         let prefix = keys::prefix(&keys::folder(GROUP, PLURAL), None);
         let follower = Follower(Arc::downgrade(server));
         let (storage, shutdown) = (server.storage.clone(), server.shutdown.clone());
@@ -70,7 +70,7 @@ impl Registry {
 
     /// Waits until this replica serves a resource whose definition was committed before the call, or knows that it is
     /// not served. Returns at once when there is no such definition.
-    pub async fn catch_up(&self, server: &Server, group: &str, plural: &str) {
+    pub(crate) async fn catch_up(&self, server: &Server, group: &str, plural: &str) {
         let name = format!("{plural}.{group}");
         let key = keys::object(&keys::folder(GROUP, PLURAL), "", &name);
         let found = server.storage.get_latest(&key).await;
@@ -90,12 +90,12 @@ impl Registry {
     }
 
     /// Notified when definitions change.
-    pub fn changes(&self) -> watch::Receiver<i64> {
+    pub(crate) fn changes(&self) -> watch::Receiver<i64> {
         self.reached.subscribe()
     }
 
     /// All definitions by name.
-    pub fn definitions(&self) -> BTreeMap<String, Entry> {
+    pub(crate) fn definitions(&self) -> BTreeMap<String, Entry> {
         self.state.lock().by_name.clone()
     }
 }
@@ -229,12 +229,12 @@ impl Entry {
     }
 
     /// Parses the stored object.
-    pub fn object(&self) -> Value {
+    pub(crate) fn object(&self) -> Value {
         serde_json::from_slice(&self.stored).unwrap_or_default()
     }
 
     /// Served kinds of the definition, one per version.
-    pub fn kinds(&self) -> &[Arc<Kind>] {
+    pub(crate) fn kinds(&self) -> &[Arc<Kind>] {
         &self.kinds
     }
 }

@@ -12,7 +12,7 @@ use crate::server::Server;
 
 /// Startup state of the server.
 #[derive(Debug, Default)]
-pub struct Health {
+pub(crate) struct Health {
     /// The bootstrap objects are written.
     pub bootstrapped: AtomicBool,
 }

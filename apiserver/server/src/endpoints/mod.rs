@@ -3,7 +3,7 @@
 
 mod debug;
 mod discovery;
-pub mod health;
+pub(crate) mod health;
 mod openapi;
 mod openid;
 
@@ -22,10 +22,10 @@ use crate::rest;
 use crate::server::Server;
 
 /// Media type of plain text, in Go's spelling.
-pub const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Serves a path that is not a resource.
-pub async fn serve(server: Arc<Server>, head: Parts, info: RequestInfo) -> Response<Body> {
+pub(crate) async fn serve(server: Arc<Server>, head: Parts, info: RequestInfo) -> Response<Body> {
     let path = info.path.clone();
     let trimmed = path.trim_matches('/');
     let parts: Vec<&str> = trimmed.split('/').collect();
@@ -132,7 +132,7 @@ impl Request {
 }
 
 /// Document of `/version`: API version and build.
-pub fn version() -> Value {
+pub(crate) fn version() -> Value {
     json!({
         "major": "1", "minor": "37",
         "emulationMajor": "1", "emulationMinor": "37",
@@ -162,7 +162,7 @@ fn metrics() -> Response<Body> {
 }
 
 /// 404 for a path outside the API.
-pub fn unknown_path() -> Response<Body> {
+pub(crate) fn unknown_path() -> Response<Body> {
     let mut response = respond::respond(404, TEXT, full("404 page not found\n"));
     let nosniff = HeaderValue::from_static("nosniff");
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, nosniff);
@@ -170,7 +170,7 @@ pub fn unknown_path() -> Response<Body> {
 }
 
 /// 500 for the legacy prefix `/watch/` without a resource.
-pub fn no_target(info: &RequestInfo) -> Response<Body> {
+pub(crate) fn no_target(info: &RequestInfo) -> Response<Body> {
     let path = &info.path;
     text(
         500,
@@ -182,7 +182,7 @@ pub fn no_target(info: &RequestInfo) -> Response<Body> {
 }
 
 /// 429 for a request without a free [seat](crate::inflight), with upstream's text.
-pub fn too_many_requests() -> Response<Body> {
+pub(crate) fn too_many_requests() -> Response<Body> {
     let mut response = text(429, "Too many requests, please try again later.\n");
     response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
@@ -199,12 +199,12 @@ const OBJECTS: [&str; 3] =
     ["application/json", "application/yaml", "application/vnd.kubernetes.protobuf"];
 
 /// Whether the client accepts a media type of objects.
-pub fn produces(headers: &HeaderMap) -> bool {
+pub(crate) fn produces(headers: &HeaderMap) -> bool {
     names_any_of(headers, &OBJECTS)
 }
 
 /// 406 for a resource.
-pub fn not_acceptable(info: &RequestInfo) -> Response<Body> {
+pub(crate) fn not_acceptable(info: &RequestInfo) -> Response<Body> {
     let mut types = OBJECTS.to_vec();
     if matches!(info.verb, Verb::List | Verb::Watch) {
         types.push("application/json;stream=watch");

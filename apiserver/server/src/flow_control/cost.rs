@@ -25,7 +25,7 @@ struct Size {
 
 /// Sizes of collections that were listed.
 #[derive(Default)]
-pub struct Costs(Mutex<HashMap<Collection, Size>>);
+pub(crate) struct Costs(Mutex<HashMap<Collection, Size>>);
 
 fn collection(info: &RequestInfo) -> Collection {
     (info.group.clone(), info.resource.clone(), info.namespace.clone())
@@ -33,7 +33,7 @@ fn collection(info: &RequestInfo) -> Collection {
 
 impl Costs {
     /// Records the size of a list.
-    pub fn observe(&self, info: &RequestInfo, list: &List) {
+    pub(crate) fn observe(&self, info: &RequestInfo, list: &List) {
         let count = list.items.len();
         let total: usize = list.items.iter().map(|(value, _)| value.len()).sum();
         let is_small = total < BYTES_PER_SEAT && list.continue_token.is_empty();
@@ -54,7 +54,7 @@ impl Costs {
     }
 
     /// Seats for a request.
-    pub fn width(&self, info: &RequestInfo) -> usize {
+    pub(crate) fn width(&self, info: &RequestInfo) -> usize {
         if info.verb != Verb::List || !info.name.is_empty() {
             return 1;
         }

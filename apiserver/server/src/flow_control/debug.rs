@@ -6,7 +6,7 @@ use super::levels::{Level, Queue};
 const PREFIX: &str = "/debug/api_priority_and_fairness/dump_";
 
 /// Text of a page; `None` for other paths.
-pub fn page(control: &FlowControl, path: &str) -> Option<String> {
+pub(crate) fn page(control: &FlowControl, path: &str) -> Option<String> {
     let levels = control.levels.lock();
     let rows: Vec<Vec<String>> = match path.strip_prefix(PREFIX)? {
         "priority_levels" => {

@@ -5,7 +5,7 @@ use std::fmt;
 
 /// Verb of a request for a resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub enum Verb {
+pub(crate) enum Verb {
     Get,
     List,
     Watch,
@@ -23,7 +23,7 @@ pub enum Verb {
 
 impl Verb {
     /// Verb of a method on a named object.
-    pub fn of_method(method: &Method) -> Self {
+    pub(crate) fn of_method(method: &Method) -> Self {
         match *method {
             Method::POST => Self::Create,
             Method::GET | Method::HEAD => Self::Get,
@@ -35,7 +35,7 @@ impl Verb {
     }
 
     /// Name in roles, audit and metrics.
-    pub const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::List => "list",
@@ -53,7 +53,7 @@ impl Verb {
 
 /// Part of an object that a request is for, such as `pods/status`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub enum Subresource {
+pub(crate) enum Subresource {
     /// The object itself.
     #[default]
     None,
@@ -95,7 +95,7 @@ const SUBRESOURCES: [(&str, Subresource); 14] = [
 
 impl Subresource {
     /// Reads the path segment after an object's name; empty is the object itself.
-    pub fn parse(name: &str) -> Self {
+    pub(crate) fn parse(name: &str) -> Self {
         if name.is_empty() {
             return Self::None;
         }
@@ -104,7 +104,7 @@ impl Subresource {
     }
 
     /// Path segment; empty for the object itself.
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         match self {
             Self::None => "",
             Self::Unknown(name) => name,
@@ -116,12 +116,12 @@ impl Subresource {
     }
 
     /// Whether the request is for the object itself.
-    pub fn is_none(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         *self == Self::None
     }
 
     /// Whether the request is passed on to a node, Pod or Service.
-    pub fn is_streamed(&self) -> bool {
+    pub(crate) fn is_streamed(&self) -> bool {
         matches!(self, Self::Attach | Self::Exec | Self::Log | Self::PortForward | Self::Proxy)
     }
 }

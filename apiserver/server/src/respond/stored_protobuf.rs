@@ -18,7 +18,7 @@ fn applies(form: Form, kind: &Kind) -> bool {
 }
 
 /// Encodes a stored object with its envelope; `None` if it needs a tree.
-pub fn object(form: Form, kind: &Kind, stored: &[u8], revision: i64) -> Option<Bytes> {
+pub(crate) fn object(form: Form, kind: &Kind, stored: &[u8], revision: i64) -> Option<Bytes> {
     let gvk = kind.gvk();
     let api_version = gvk.api_version();
     if !applies(form, kind) || !document::is_in_version(stored, gvk.kind, &api_version) {

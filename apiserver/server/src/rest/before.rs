@@ -28,21 +28,21 @@ const SERVER_OWNED: [&str; 5] = [
 ];
 
 /// Removes metadata that only the server writes.
-pub fn drop_system_metadata(object: &mut Value) {
+pub(crate) fn drop_system_metadata(object: &mut Value) {
     for path in SERVER_OWNED {
         fields::remove(object, path);
     }
 }
 
 /// Sets uid and creation time, and removes fields that only the server writes.
-pub fn fill_metadata(object: &mut Value) {
+pub(crate) fn fill_metadata(object: &mut Value) {
     drop_system_metadata(object);
     fields::set(object, "/metadata/creationTimestamp", api::meta::now_rfc3339());
     fields::set(object, "/metadata/uid", uuid::Uuid::new_v4().to_string());
 }
 
 /// Removes duplicate owner references, with a warning whose wording differs for patches.
-pub fn unique_owners(call: &Call, object: &mut Value, patched: bool) {
+pub(crate) fn unique_owners(call: &Call, object: &mut Value, patched: bool) {
     let path = "/metadata/ownerReferences";
     let mut twice: Vec<String> = Vec::new();
     let mut kept: Vec<Value> = Vec::new();
@@ -68,7 +68,7 @@ pub fn unique_owners(call: &Call, object: &mut Value, patched: bool) {
 }
 
 /// Generates a name from `generateName` if the object has none. Returns whether it did.
-pub fn generate_name(object: &mut Value) -> bool {
+pub(crate) fn generate_name(object: &mut Value) -> bool {
     let base = fields::text(object, "/metadata/generateName");
     if base.is_empty() || !fields::text(object, "/metadata/name").is_empty() {
         return false;
@@ -85,7 +85,7 @@ pub fn generate_name(object: &mut Value) -> bool {
 }
 
 /// Prepares a new object by the rules of its kind.
-pub fn create(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
+pub(crate) fn create(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
     let rules = ctx.kind.strategy.rules();
     if ctx.kind.has_status() && !rules.keeps_status {
         fields::remove(object, "/status");
@@ -102,7 +102,7 @@ pub fn create(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
 }
 
 /// Prepares a changed object by the rules of its kind.
-pub fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(), Status> {
+pub(crate) fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(), Status> {
     let rules = ctx.kind.strategy.rules();
     for path in ["/metadata/creationTimestamp", "/metadata/namespace"] {
         fields::copy(object, old, path);
@@ -201,7 +201,7 @@ fn counts(generation: Generation, new: &Value, old: &Value) -> bool {
 }
 
 /// Converts an object to its canonical stored form.
-pub fn canonical(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
+pub(crate) fn canonical(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
     if ctx.kind.custom.is_some() {
         return Ok(());
     }
@@ -216,7 +216,7 @@ pub fn canonical(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
 }
 
 /// Validates an object; 422 with all errors.
-pub async fn validate(
+pub(crate) async fn validate(
     call: &Call,
     ctx: &Ctx<'_>,
     new: &Value,

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Authorized request for a resource.
-pub struct Call {
+pub(crate) struct Call {
     pub server: Arc<Server>,
     pub info: RequestInfo,
     pub kind: Arc<Kind>,
@@ -31,7 +31,7 @@ pub struct Call {
 }
 
 /// Result of a verb.
-pub enum Payload {
+pub(crate) enum Payload {
     /// Stored object.
     Stored {
         value: Bytes,
@@ -42,12 +42,11 @@ pub enum Payload {
     Status(Box<Status>),
     /// Streamed body.
     Stream(Body),
-    Empty,
 }
 
 /// List of stored objects.
 #[derive(Default)]
-pub struct List {
+pub(crate) struct List {
     /// Stored bytes with revisions.
     pub items: Vec<(Bytes, i64)>,
     /// `metadata.resourceVersion`
@@ -59,21 +58,21 @@ pub struct List {
 }
 
 /// Result of a verb with its HTTP status.
-pub struct Answer {
+pub(crate) struct Answer {
     pub code: u16,
     pub payload: Payload,
 }
 
 impl Answer {
-    pub fn object(value: Value) -> Self {
+    pub(crate) fn object(value: Value) -> Self {
         Self { code: 200, payload: Payload::Object(value) }
     }
 
-    pub fn stored(value: Bytes, revision: i64) -> Self {
+    pub(crate) fn stored(value: Bytes, revision: i64) -> Self {
         Self { code: 200, payload: Payload::Stored { value, revision } }
     }
 
-    pub fn code(mut self, code: u16) -> Self {
+    pub(crate) fn code(mut self, code: u16) -> Self {
         self.code = code;
         self
     }
@@ -81,7 +80,7 @@ impl Answer {
 
 impl Call {
     /// Context for strategies.
-    pub fn ctx(&self, dry_run: bool) -> Ctx<'_> {
+    pub(crate) fn ctx(&self, dry_run: bool) -> Ctx<'_> {
         Ctx {
             server: &self.server,
             kind: &self.kind,
@@ -93,7 +92,7 @@ impl Call {
     }
 
     /// Derives a request of the same user for another kind or object.
-    pub fn derived(&self, kind: Arc<Kind>, info: RequestInfo) -> Self {
+    pub(crate) fn derived(&self, kind: Arc<Kind>, info: RequestInfo) -> Self {
         Self {
             server: self.server.clone(),
             info,
@@ -108,7 +107,7 @@ impl Call {
     }
 
     /// Adds a `Warning` header to the response.
-    pub fn warn(&self, text: impl Into<String>) {
+    pub(crate) fn warn(&self, text: impl Into<String>) {
         let text = text.into();
         let mut warnings = self.warnings.lock();
         if !warnings.contains(&text) {
@@ -116,12 +115,12 @@ impl Call {
         }
     }
 
-    pub fn user_agent(&self) -> &str {
+    pub(crate) fn user_agent(&self) -> &str {
         self.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("")
     }
 
     /// Decodes a stored object, converted to the version of this request.
-    pub async fn decode(&self, item: &Item) -> Result<Value, Status> {
+    pub(crate) async fn decode(&self, item: &Item) -> Result<Value, Status> {
         let object = document::decode(&item.value, item.revision);
         let object = object.map_err(|error| Status::internal(&error.to_string()))?;
         match &self.kind.converter {
@@ -133,7 +132,7 @@ impl Call {
     }
 
     /// Decodes an object if there is one.
-    pub async fn decode_found(&self, item: Option<&Item>) -> Result<Option<Value>, Status> {
+    pub(crate) async fn decode_found(&self, item: Option<&Item>) -> Result<Option<Value>, Status> {
         match item {
             Some(item) => self.decode(item).await.map(Some),
             None => Ok(None),
@@ -141,19 +140,19 @@ impl Call {
     }
 
     /// 404 for the object of this request.
-    pub fn not_found(&self) -> Status {
+    pub(crate) fn not_found(&self) -> Status {
         let resource = &self.kind.resource;
         Status::not_found(resource.group, resource.plural, &self.info.name)
     }
 
     /// Storage key of an object of this kind.
-    pub fn key(&self, namespace: &str, name: &str) -> Bytes {
+    pub(crate) fn key(&self, namespace: &str, name: &str) -> Bytes {
         let namespace = if self.kind.resource.namespaced { namespace } else { "" };
         crate::storage::keys::object(&self.kind.folder, namespace, name)
     }
 
     /// Namespace of the request's objects; empty for cluster scope.
-    pub fn namespace(&self) -> &str {
+    pub(crate) fn namespace(&self) -> &str {
         if self.kind.resource.namespaced { &self.info.namespace } else { "" }
     }
 }

@@ -14,9 +14,8 @@ use crate::storage::{Compare, Outcome, Txn};
 use crate::strategy::{Change, Ctx};
 
 /// Outcome of a write.
-pub enum Committed {
+pub(crate) enum Committed {
     Stored {
-        value: Bytes,
         revision: i64,
     },
     /// Another client has changed the object.
@@ -26,7 +25,7 @@ pub enum Committed {
 }
 
 /// Object to write.
-pub struct Write<'a> {
+pub(crate) struct Write<'a> {
     pub key: Bytes,
     /// New object; `None` deletes it.
     pub new: Option<&'a mut Value>,
@@ -40,7 +39,11 @@ pub struct Write<'a> {
     pub with: Option<Txn>,
 }
 
-pub async fn commit(call: &Call, ctx: &Ctx<'_>, write: Write<'_>) -> Result<Committed, Status> {
+pub(crate) async fn commit(
+    call: &Call,
+    ctx: &Ctx<'_>,
+    write: Write<'_>,
+) -> Result<Committed, Status> {
     let Write { key, mut new, old, revision, lease, with } = write;
     let mut txn = Txn::default();
     txn.compares.push(Compare::Revision(key.clone(), revision));
@@ -71,13 +74,13 @@ pub async fn commit(call: &Call, ctx: &Ctx<'_>, write: Write<'_>) -> Result<Comm
         None => txn.deletes.push(key),
     }
     if ctx.dry_run {
-        return Ok(Committed::Stored { value: value.unwrap_or_default(), revision });
+        return Ok(Committed::Stored { revision });
     }
     let outcome = call.server.storage.txn(txn.clone()).await?;
     match outcome {
         Outcome::Committed(revision) => {
             call.has_written.store(true, Ordering::Relaxed);
-            Ok(Committed::Stored { value: value.unwrap_or_default(), revision })
+            Ok(Committed::Stored { revision })
         }
         Outcome::Failed(current) => {
             let holds = |at: usize| match &txn.compares[at] {

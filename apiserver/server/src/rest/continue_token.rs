@@ -16,14 +16,14 @@ struct Token {
 
 /// Encodes a token for a list that continues at `start`, relative to the list's prefix, at `revision`; -1 is the
 /// latest.
-pub fn encode(start: &str, revision: i64) -> String {
+pub(crate) fn encode(start: &str, revision: i64) -> String {
     let token = Token { v: VERSION.to_owned(), rv: revision, start: start.to_owned() };
     let json = serde_json::to_vec(&token).expect("a token can always be written");
     URL_SAFE_NO_PAD.encode(json)
 }
 
 /// Decodes a token to key, relative to the list's prefix, and revision.
-pub fn decode(token: &str) -> Result<(String, i64), String> {
+pub(crate) fn decode(token: &str) -> Result<(String, i64), String> {
     let invalid = |why: String| format!("invalid continue token: continue key is not valid: {why}");
     let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|error| {
         let at = match error {

@@ -14,7 +14,7 @@ use crate::managers;
 /// Attempts after conflicts about generated names, addresses and quotas.
 const ATTEMPTS: usize = 16;
 
-pub async fn create(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn create(call: &Call) -> Result<Answer, Status> {
     input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let mut object = input::object(call, options.strictness)?;
@@ -27,7 +27,7 @@ pub async fn create(call: &Call) -> Result<Answer, Status> {
     Ok(created(object, revision, options.dry_run))
 }
 
-pub fn created(mut object: Value, revision: i64, dry_run: bool) -> Answer {
+pub(crate) fn created(mut object: Value, revision: i64, dry_run: bool) -> Answer {
     if !dry_run {
         document::set_revision(&mut object, revision);
     }
@@ -46,7 +46,7 @@ fn check_revision(object: &Value) -> Result<(), Status> {
 }
 
 /// Creates a decoded object.
-pub async fn store(
+pub(crate) async fn store(
     call: &Call,
     object: Value,
     options: &WriteOptions,
@@ -55,7 +55,7 @@ pub async fn store(
 }
 
 /// Creates an object whose managed fields are complete, after server-side apply.
-pub async fn store_owned(
+pub(crate) async fn store_owned(
     call: &Call,
     object: Value,
     options: &WriteOptions,
@@ -113,7 +113,7 @@ async fn make(
             return Err(exists(call, &object, None));
         }
         match commit::commit(call, &ctx, write).await? {
-            Committed::Stored { revision, .. } => return Ok((object, revision)),
+            Committed::Stored { revision } => return Ok((object, revision)),
             Committed::Moved if !generated => {
                 let current = call.server.storage.get_local(&key).await?.item;
                 let current = current.and_then(|i| document::decode(&i.value, i.revision).ok());

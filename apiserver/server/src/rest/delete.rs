@@ -24,14 +24,14 @@ const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
 /// Result of a deletion.
-pub struct Deleted {
+pub(crate) struct Deleted {
     /// Last state of the object.
     pub object: Value,
     /// The object was removed, not only marked.
     pub gone: bool,
 }
 
-pub async fn delete(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn delete(call: &Call) -> Result<Answer, Status> {
     let options = options(call)?;
     warn_of_orphans(call, &options);
     let name = call.info.name.clone();
@@ -47,7 +47,7 @@ pub async fn delete(call: &Call) -> Result<Answer, Status> {
 }
 
 /// Warns about dependents that are left behind because the deletion has no policy.
-pub fn warn_of_orphans(call: &Call, options: &DeleteOptions) {
+pub(crate) fn warn_of_orphans(call: &Call, options: &DeleteOptions) {
     if options.policy.is_none()
         && options.orphan.is_none()
         && let Some(warning) = call.kind.strategy.orphan_warning()
@@ -57,7 +57,7 @@ pub fn warn_of_orphans(call: &Call, options: &DeleteOptions) {
 }
 
 /// Reads and validates the options of a deletion.
-pub fn options(call: &Call) -> Result<DeleteOptions, Status> {
+pub(crate) fn options(call: &Call) -> Result<DeleteOptions, Status> {
     let options = read_options(call)?;
     if !call.body.is_empty() {
         crate::audit::request(&options.to_value());
@@ -67,7 +67,7 @@ pub fn options(call: &Call) -> Result<DeleteOptions, Status> {
 }
 
 /// Reads DeleteOptions from the body, or from the query if there is none.
-pub fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
+pub(crate) fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
     if call.body.is_empty() {
         DeleteOptions::from_query(&call.info.query)
     } else {
@@ -101,7 +101,11 @@ fn decode(call: &Call) -> Result<Value, Status> {
     decoded.map(|decoded| decoded.value).map_err(unreadable)
 }
 
-pub async fn remove(call: &Call, name: &str, options: &DeleteOptions) -> Result<Deleted, Status> {
+pub(crate) async fn remove(
+    call: &Call,
+    name: &str,
+    options: &DeleteOptions,
+) -> Result<Deleted, Status> {
     let ctx = call.ctx(options.is_dry_run());
     let key = call.key(call.namespace(), name);
     let mut admitted = false;
@@ -143,7 +147,7 @@ pub async fn remove(call: &Call, name: &str, options: &DeleteOptions) -> Result<
 
 /// Whether an object that this request has marked was removed since, by its node or another client. A new object of
 /// the same name does not count.
-pub fn has_gone(marked: &Value, found: Option<&Value>) -> bool {
+pub(crate) fn has_gone(marked: &Value, found: Option<&Value>) -> bool {
     found.is_none_or(|found| {
         fields::text(found, "/metadata/uid") != fields::text(marked, "/metadata/uid")
     })
@@ -161,7 +165,7 @@ fn readable(call: &Call, name: &str, item: &Item) -> Status {
 }
 
 /// Attempt of a deletion.
-pub struct Attempt<'a> {
+pub(crate) struct Attempt<'a> {
     /// Stored object.
     pub item: &'a Item,
     /// Decoded object.
@@ -174,7 +178,7 @@ pub struct Attempt<'a> {
 }
 
 /// Outcome of an attempt.
-pub enum Attempted {
+pub(crate) enum Attempted {
     Deleted(Deleted),
     /// The object was marked and must be removed by another attempt, unless it has [gone](has_gone) since.
     Marked(Value),
@@ -182,7 +186,7 @@ pub enum Attempted {
     Moved,
 }
 
-pub async fn attempt(
+pub(crate) async fn attempt(
     call: &Call,
     ctx: &Ctx<'_>,
     attempt: Attempt<'_>,
@@ -202,11 +206,11 @@ pub async fn attempt(
     let target = (!gone).then_some(&mut new);
     let write = Write { key, new: target, old: Some(old), revision, lease, with };
     match commit::commit(call, ctx, write).await? {
-        Committed::Stored { revision, .. } if cut => {
+        Committed::Stored { revision } if cut => {
             document::set_revision(&mut new, revision);
             Ok(Attempted::Marked(new))
         }
-        Committed::Stored { revision, .. } => {
+        Committed::Stored { revision } => {
             if !ctx.dry_run {
                 document::set_revision(&mut new, revision);
             }
@@ -301,7 +305,7 @@ fn set_policy(ctx: &Ctx<'_>, object: &mut Value, options: &DeleteOptions) {
 }
 
 /// Checks the preconditions on uid and resourceVersion.
-pub fn check_preconditions(
+pub(crate) fn check_preconditions(
     call: &Call,
     name: &str,
     object: &Value,

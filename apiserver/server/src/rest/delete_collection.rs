@@ -8,7 +8,7 @@ use crate::conversion;
 use crate::document;
 
 /// Deletes the selected objects and returns them.
-pub async fn delete_collection(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn delete_collection(call: &Call) -> Result<Answer, Status> {
     let options = delete::options(call)?;
     delete::warn_of_orphans(call, &options);
     let listing = ListOptions::parse(&call.info, false)?;

@@ -7,7 +7,7 @@ use super::list_options::integer;
 use crate::request_info::Query;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct DeleteOptions {
+pub(crate) struct DeleteOptions {
     /// `gracePeriodSeconds`; `None` for the kind's default.
     pub grace: Option<i64>,
     /// `preconditions.uid`
@@ -25,7 +25,7 @@ pub struct DeleteOptions {
 }
 
 impl DeleteOptions {
-    pub fn from_body(body: &Value) -> Result<Self, Status> {
+    pub(crate) fn from_body(body: &Value) -> Result<Self, Status> {
         let text = |value: Option<&Value>| value.and_then(Value::as_str).map(str::to_owned);
         let grace = match body.get("gracePeriodSeconds") {
             None | Some(Value::Null) => None,
@@ -49,7 +49,7 @@ impl DeleteOptions {
         })
     }
 
-    pub fn from_query(query: &Query) -> Result<Self, Status> {
+    pub(crate) fn from_query(query: &Query) -> Result<Self, Status> {
         let flag = |key: &str| query.get(key).map(|_| query.flag(key));
         let text = |key: &str| query.get(key).map(str::to_owned);
         Ok(Self {
@@ -65,7 +65,7 @@ impl DeleteOptions {
     }
 
     /// Encodes the options, as admission and audit see them.
-    pub fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         let mut value =
             serde_json::json!({"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"});
         let all: [(&str, Value); 7] = [
@@ -86,12 +86,12 @@ impl DeleteOptions {
         value
     }
 
-    pub fn is_dry_run(&self) -> bool {
+    pub(crate) fn is_dry_run(&self) -> bool {
         !self.dry_run.is_empty()
     }
 
     /// Validates the options against each other.
-    pub fn check(&self) -> Result<(), Status> {
+    pub(crate) fn check(&self) -> Result<(), Status> {
         let mut errors = Vec::new();
         if let Some(policy) = &self.policy {
             if self.orphan.is_some() {
@@ -135,7 +135,7 @@ impl DeleteOptions {
     }
 }
 
-pub fn check_dry_run(values: &[String], errors: &mut Vec<FieldError>) {
+pub(crate) fn check_dry_run(values: &[String], errors: &mut Vec<FieldError>) {
     if values.iter().any(|value| value != "All") {
         errors.push(FieldError::not_supported("dryRun", Value::from(values), &["All"]));
     }

@@ -7,7 +7,7 @@ use super::{Answer, Call};
 use crate::conversion;
 use crate::storage::Item;
 
-pub async fn get(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn get(call: &Call) -> Result<Answer, Status> {
     let item = read(call).await?;
     let mut found = [(item.value, item.revision)];
     conversion::to_version(&call.kind, &mut found).await?;
@@ -16,7 +16,7 @@ pub async fn get(call: &Call) -> Result<Answer, Status> {
 }
 
 /// Reads the requested object at least as new as the requested resourceVersion.
-pub async fn read(call: &Call) -> Result<Item, Status> {
+pub(crate) async fn read(call: &Call) -> Result<Item, Status> {
     let text = call.info.query.text("resourceVersion");
     let wanted = revision(text).map_err(|text| match call.kind.strategy.rules().ttl {
         // Upstream reads objects that expire without its cache.
@@ -34,7 +34,7 @@ pub async fn read(call: &Call) -> Result<Item, Status> {
 }
 
 /// Waits until this replica has reached a revision, up to three seconds.
-pub async fn wait_for(call: &Call, wanted: i64) -> Result<(), Status> {
+pub(crate) async fn wait_for(call: &Call, wanted: i64) -> Result<(), Status> {
     let storage = &call.server.storage;
     if storage.revision() >= wanted {
         return Ok(());

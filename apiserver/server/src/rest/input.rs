@@ -13,7 +13,7 @@ use crate::kind::Kind;
 use crate::negotiate::content_type;
 
 /// Decodes the body as an object of the path's kind and sets defaults.
-pub fn object(call: &Call, strictness: Strictness) -> Result<Value, Status> {
+pub(crate) fn object(call: &Call, strictness: Strictness) -> Result<Value, Status> {
     let mut object = match &call.kind.custom {
         Some(custom) => decode_custom(call, custom.version(), strictness)?,
         None => decode(call, call.kind.ty(), call.kind.gvk(), strictness)?,
@@ -24,7 +24,7 @@ pub fn object(call: &Call, strictness: Strictness) -> Result<Value, Status> {
 }
 
 /// Sets apiVersion, kind and defaults of a decoded or patched object.
-pub fn settle(object: &mut Value, kind: &Kind) -> Result<(), Status> {
+pub(crate) fn settle(object: &mut Value, kind: &Kind) -> Result<(), Status> {
     let gvk = kind.gvk();
     if !kind.is_built_in() {
         check_type(object, kind)?;
@@ -74,7 +74,7 @@ fn decode_custom(call: &Call, version: &Version, strictness: Strictness) -> Resu
 }
 
 /// Decodes the body as the given type.
-pub fn decode(
+pub(crate) fn decode(
     call: &Call,
     ty: Ty<'_>,
     gvk: Gvk<'_>,
@@ -84,7 +84,7 @@ pub fn decode(
 }
 
 /// The encoding of the body, if its kind has it.
-pub fn encoding(call: &Call) -> Result<ContentType, Status> {
+pub(crate) fn encoding(call: &Call) -> Result<ContentType, Status> {
     let media = content_type(&call.headers);
     let content = ContentType::from_media_type(&media);
     let built_in = call.kind.is_built_in();
@@ -92,7 +92,7 @@ pub fn encoding(call: &Call) -> Result<ContentType, Status> {
     content.ok_or_else(unsupported)
 }
 
-pub fn decode_bytes(
+pub(crate) fn decode_bytes(
     call: &Call,
     ty: Ty<'_>,
     gvk: Gvk<'_>,
@@ -109,7 +109,7 @@ pub fn decode_bytes(
 }
 
 /// 415 with the media types that upstream names, also for custom resources, which have no protobuf.
-pub fn unsupported() -> Status {
+pub(crate) fn unsupported() -> Status {
     let known = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
     let message = format!(
         "the body of the request was in an unknown format - accepted media types include: {known}"
@@ -118,7 +118,7 @@ pub fn unsupported() -> Status {
 }
 
 /// Sets the namespace of the path; rejects another one.
-pub fn check_namespace(call: &Call, object: &mut Value) -> Result<(), Status> {
+pub(crate) fn check_namespace(call: &Call, object: &mut Value) -> Result<(), Status> {
     let given = fields::text(object, "/metadata/namespace").to_owned();
     let wanted = call.namespace();
     if given.is_empty() || given == wanted {
@@ -139,7 +139,7 @@ pub fn check_namespace(call: &Call, object: &mut Value) -> Result<(), Status> {
 }
 
 /// Rejects a replacement without a name.
-pub fn check_given_name(call: &Call, object: &Value) -> Result<(), Status> {
+pub(crate) fn check_given_name(call: &Call, object: &Value) -> Result<(), Status> {
     if !fields::text(object, "/metadata/name").is_empty() {
         return Ok(());
     }
@@ -150,7 +150,7 @@ pub fn check_given_name(call: &Call, object: &Value) -> Result<(), Status> {
 }
 
 /// Sets the name of the path; rejects another one.
-pub fn check_name(call: &Call, object: &mut Value) -> Result<(), Status> {
+pub(crate) fn check_name(call: &Call, object: &mut Value) -> Result<(), Status> {
     let given = fields::text(object, "/metadata/name").to_owned();
     let wanted = &call.info.name;
     if given.is_empty() {

@@ -12,7 +12,7 @@ use crate::storage::{self, Range, keys};
 /// Items per read from the store.
 const CHUNK: usize = 500;
 
-pub async fn list(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn list(call: &Call) -> Result<Answer, Status> {
     let options = ListOptions::parse(&call.info, false)?;
     let mut page = read(call, &options).await?;
     if let Some(control) = &call.server.flow_control {
@@ -33,7 +33,7 @@ struct Plan {
     from: Option<String>,
 }
 
-pub async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
+pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
     let predicate = Predicate::new(&call.kind, options)?;
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
     let plan = plan(call, options, &prefix).await?;

@@ -7,7 +7,7 @@ use crate::request_info::{Query, RequestInfo};
 
 /// `resourceVersionMatch`
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Match {
+pub(crate) enum Match {
     #[default]
     Unset,
     Exact,
@@ -15,7 +15,7 @@ pub enum Match {
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct ListOptions {
+pub(crate) struct ListOptions {
     /// `labelSelector`
     pub labels: Option<Labels>,
     /// `fieldSelector`
@@ -37,7 +37,7 @@ pub struct ListOptions {
 
 impl ListOptions {
     /// Parses and validates the parameters.
-    pub fn parse(info: &RequestInfo, watch: bool) -> Result<Self, Status> {
+    pub(crate) fn parse(info: &RequestInfo, watch: bool) -> Result<Self, Status> {
         let query = &info.query;
         let mut options = Self {
             labels: labels(query)?,
@@ -119,11 +119,6 @@ impl ListOptions {
         }
         errors
     }
-
-    /// Whether there is a selector.
-    pub fn selective(&self) -> bool {
-        self.labels.is_some() || self.fields.is_some()
-    }
 }
 
 fn labels(query: &Query) -> Result<Option<Labels>, Status> {
@@ -155,7 +150,7 @@ fn fields(info: &RequestInfo) -> Result<Option<Fields>, Status> {
 }
 
 /// Parses an integer parameter, with upstream's errors.
-pub fn integer(query: &Query, key: &str) -> Result<Option<i64>, Status> {
+pub(crate) fn integer(query: &Query, key: &str) -> Result<Option<i64>, Status> {
     let Some(text) = query.get(key) else { return Ok(None) };
     text.parse().map(Some).map_err(|_| {
         let text = format!("strconv.ParseInt: parsing {text:?}: invalid syntax");
@@ -164,7 +159,7 @@ pub fn integer(query: &Query, key: &str) -> Result<Option<i64>, Status> {
 }
 
 /// Parses a resourceVersion; empty is 0. The error is only the message, because the status differs by verb.
-pub fn revision(text: &str) -> Result<i64, String> {
+pub(crate) fn revision(text: &str) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
     }

@@ -38,7 +38,7 @@ struct Patcher<'a> {
     problems: Vec<String>,
 }
 
-pub async fn patch(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
     if call.info.name.is_empty() {
         return Err(super::not_allowed());
     }

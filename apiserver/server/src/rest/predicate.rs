@@ -12,7 +12,7 @@ use crate::strategy::{FieldSelectorError, Rules};
 
 /// Compiled selectors. They parse stored objects only as far as needed.
 #[derive(Debug)]
-pub struct Predicate {
+pub(crate) struct Predicate {
     rules: Rules,
     labels: Option<Labels>,
     fields: Option<Fields>,
@@ -24,7 +24,7 @@ pub struct Predicate {
 
 impl Predicate {
     /// Compiles the selectors of a request for a kind.
-    pub fn new(kind: &Kind, options: &ListOptions) -> Result<Self, Status> {
+    pub(crate) fn new(kind: &Kind, options: &ListOptions) -> Result<Self, Status> {
         let rules = kind.strategy.rules();
         let mut deep = false;
         if let Some(fields) = &options.fields {
@@ -45,22 +45,22 @@ impl Predicate {
         })
     }
 
-    pub fn all(&self) -> bool {
+    pub(crate) fn all(&self) -> bool {
         self.labels.is_none() && self.fields.is_none()
     }
 
     /// Whether objects must be parsed whole; watchers share the result.
-    pub fn is_deep(&self) -> bool {
+    pub(crate) fn is_deep(&self) -> bool {
         self.deep
     }
 
     /// Whether a stored object may be selected: false if it lacks a text that selected objects contain.
-    pub fn may_match(&self, stored: &[u8]) -> bool {
+    pub(crate) fn may_match(&self, stored: &[u8]) -> bool {
         self.texts.iter().all(|text| text.find(stored).is_some())
     }
 
     /// Whether a stored object is selected.
-    pub fn matches(&self, stored: &[u8]) -> bool {
+    pub(crate) fn matches(&self, stored: &[u8]) -> bool {
         if self.all() {
             return true;
         }
@@ -89,7 +89,7 @@ impl Predicate {
     }
 
     /// Whether an object with these [`attributes`] is selected.
-    pub fn matches_attributes(&self, attributes: &Value) -> bool {
+    pub(crate) fn matches_attributes(&self, attributes: &Value) -> bool {
         self.matches_with(&attributes["labels"], |label| {
             attributes["fields"][label].as_str().unwrap_or_default().to_owned()
         })
@@ -108,7 +108,7 @@ impl Predicate {
     }
 
     /// The rest of the selectors for a range that has only the object of the selected name.
-    pub fn within_name(self) -> Self {
+    pub(crate) fn within_name(self) -> Self {
         let only = self.fields.as_ref().is_some_and(|fields| {
             fields.paths().eq(["metadata.name"]) && fields.exact("metadata.name").is_some()
         });
@@ -120,7 +120,7 @@ impl Predicate {
     }
 
     /// The selected name, if the field selector allows just one.
-    pub fn only_name(&self) -> Option<&str> {
+    pub(crate) fn only_name(&self) -> Option<&str> {
         self.fields.as_ref()?.exact("metadata.name")
     }
 }
@@ -142,7 +142,7 @@ fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static
 }
 
 /// Reduces an object to what selectors can name: its labels and the values of its selectable fields.
-pub fn attributes(kind: &Kind, object: &Value) -> Value {
+pub(crate) fn attributes(kind: &Kind, object: &Value) -> Value {
     let rules = kind.strategy.rules();
     let field = |label: &&str| ((*label).to_owned(), value(&rules, object, label).into());
     let fields: Map<String, Value> = kind.resource.selectable_fields.iter().map(field).collect();
@@ -172,7 +172,7 @@ fn unknown(kind: &Kind, path: &str) -> Status {
         FieldSelectorError::NotSupportedForKind => {
             format!("field label {path:?} not supported for {}", kind.resource.kind)
         }
-        FieldSelectorError::NotKnown => format!(
+        FieldSelectorError::Unknown => format!(
             "{path:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
         ),
     };

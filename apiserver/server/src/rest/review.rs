@@ -14,7 +14,7 @@ use crate::admission::{self, Operation};
 use crate::fields;
 use crate::managers;
 
-pub async fn create(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn create(call: &Call) -> Result<Answer, Status> {
     input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let mut review = input::object(call, options.strictness)?;

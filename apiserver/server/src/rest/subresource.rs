@@ -21,9 +21,9 @@ use crate::request_info::{RequestInfo, Subresource, Verb};
 use crate::server::Server;
 use crate::streaming;
 
-pub use self::binding::bindings;
+pub(crate) use self::binding::bindings;
 
-pub async fn stream(
+pub(crate) async fn stream(
     server: Arc<Server>,
     request: Authenticated,
     info: RequestInfo,
@@ -32,7 +32,7 @@ pub async fn stream(
     streaming::serve(server, request, info, kind).await
 }
 
-pub async fn serve(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn serve(call: &Call) -> Result<Answer, Status> {
     match (&call.info.subresource, call.info.verb) {
         (Subresource::Scale, _) => scale::serve(call).await,
         (Subresource::Binding, Verb::Create) => binding::binding(call).await,

@@ -7,7 +7,7 @@ use super::{Answer, Call, review, subresource};
 use crate::request_info::Verb;
 
 /// Serves a request for such a resource; `None` for all others.
-pub async fn serve(call: &Call) -> Option<Result<Answer, Status>> {
+pub(crate) async fn serve(call: &Call) -> Option<Result<Answer, Status>> {
     let resource = &call.kind.resource;
     let creates = call.info.verb == Verb::Create;
     match (resource.group, resource.plural) {

@@ -21,7 +21,7 @@ use crate::strategy::Ctx;
 pub(super) const ATTEMPTS: usize = 16;
 
 /// Change of the current object by an update or patch.
-pub trait Transform: Send + Sync {
+pub(crate) trait Transform: Send + Sync {
     /// Returns the new object.
     fn apply(&self, current: &Value, versions: &Versions<'_>) -> Result<Value, Status>;
 
@@ -66,7 +66,7 @@ impl Replace {
     }
 }
 
-pub async fn update(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn update(call: &Call) -> Result<Answer, Status> {
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Update)?;
     let mut object = input::object(call, options.strictness)?;
     input::check_given_name(call, &object)?;
@@ -76,7 +76,11 @@ pub async fn update(call: &Call) -> Result<Answer, Status> {
 }
 
 /// Replaces an object by a decoded one.
-pub async fn replace(call: &Call, object: Value, options: &WriteOptions) -> Result<Answer, Status> {
+pub(crate) async fn replace(
+    call: &Call,
+    object: Value,
+    options: &WriteOptions,
+) -> Result<Answer, Status> {
     let rules = call.kind.strategy.rules();
     let manager = options.manager_or(call.user_agent());
     let upsert = rules.create_on_update && call.info.subresource.is_none();
@@ -104,7 +108,7 @@ pub async fn replace(call: &Call, object: Value, options: &WriteOptions) -> Resu
 }
 
 /// Reads, changes and writes an object; retries on conflict.
-pub async fn run(
+pub(crate) async fn run(
     call: &Call,
     transform: &dyn Transform,
     options: &WriteOptions,
@@ -177,7 +181,7 @@ async fn once(
     };
     let committed = commit::commit(call, ctx, write).await?;
     match committed {
-        Committed::Stored { revision, .. } => {
+        Committed::Stored { revision } => {
             document::set_revision(&mut new, revision);
             Ok(Some(Answer::object(new)))
         }
@@ -187,7 +191,7 @@ async fn once(
 }
 
 /// Whether this write removes the object, because it was marked for deletion and nothing holds it any more.
-pub fn goes(ctx: &Ctx<'_>, object: &Value) -> bool {
+pub(crate) fn goes(ctx: &Ctx<'_>, object: &Value) -> bool {
     let grace = fields::integer(object, "/metadata/deletionGracePeriodSeconds").unwrap_or(0);
     fields::has(object, "/metadata/deletionTimestamp")
         && fields::list(object, "/metadata/finalizers").is_empty()
@@ -244,7 +248,7 @@ async fn stale(call: &Call, item: &Item) -> Result<Option<Answer>, Status> {
 }
 
 /// Checks that `uid` or `resourceVersion`, if the body has it, is that of the object.
-pub fn check_precondition(
+pub(crate) fn check_precondition(
     call: &Call,
     new: &Value,
     old: &Value,
@@ -285,7 +289,7 @@ fn require_revision(call: &Call, new: &Value) -> Result<(), Status> {
 }
 
 /// 409 in the wording that clients match.
-pub fn conflict(call: &Call) -> Status {
+pub(crate) fn conflict(call: &Call) -> Status {
     let resource = &call.kind.resource;
     let text = "the object has been modified; please apply your changes to the latest version and try \
                 again";

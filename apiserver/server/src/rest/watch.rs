@@ -4,7 +4,7 @@
 //! the same revision. Watchers share encoded events ([`shared`]).
 
 mod encode;
-pub mod shared;
+pub(crate) mod shared;
 
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
@@ -33,7 +33,7 @@ const CHUNK: usize = 200;
 const FRAME_BYTES: usize = 32 * 1024;
 
 /// Opens a watch.
-pub async fn watch(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn watch(call: &Call) -> Result<Answer, Status> {
     let options = ListOptions::parse(&call.info, true)?;
     let predicate = Predicate::new(&call.kind, &options)?;
     let wanted =

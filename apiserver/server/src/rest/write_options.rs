@@ -10,7 +10,7 @@ use crate::request_info::Query;
 const MANAGER_BYTES: usize = 128;
 
 #[derive(Debug, Clone, Default)]
-pub struct WriteOptions {
+pub(crate) struct WriteOptions {
     /// `dryRun`
     pub dry_run: bool,
     /// `fieldManager`; empty to derive it from the User-Agent.
@@ -22,7 +22,7 @@ pub struct WriteOptions {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Write {
+pub(crate) enum Write {
     /// POST.
     Create,
     /// PUT.
@@ -33,7 +33,7 @@ pub enum Write {
 
 impl WriteOptions {
     /// Parses and validates the parameters.
-    pub fn parse(query: &Query, write: Write) -> Result<Self, Status> {
+    pub(crate) fn parse(query: &Query, write: Write) -> Result<Self, Status> {
         let mut errors = Vec::new();
         let force = query.get("force").map(|_| query.flag("force"));
         let manager = query.text("fieldManager");
@@ -74,7 +74,7 @@ impl WriteOptions {
     }
 
     /// Field manager; by default the User-Agent up to its first slash.
-    pub fn manager_or(&self, user_agent: &str) -> String {
+    pub(crate) fn manager_or(&self, user_agent: &str) -> String {
         if !self.manager.is_empty() {
             return self.manager.clone();
         }

@@ -11,7 +11,7 @@ use super::{Batch, Event, Item, Range, Shared, keys};
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Receiver of a prefix's content and changes.
-pub trait Follower: Send + Sync + 'static {
+pub(crate) trait Follower: Send + Sync + 'static {
     /// Replaces the content with that of a list.
     fn replace(&self, items: Vec<Item>);
     /// Applies one change.
@@ -21,7 +21,12 @@ pub trait Follower: Send + Sync + 'static {
 }
 
 /// Lists and watches a prefix until shutdown.
-pub async fn follow(storage: Shared, prefix: Bytes, follower: impl Follower, shutdown: Shutdown) {
+pub(crate) async fn follow(
+    storage: Shared,
+    prefix: Bytes,
+    follower: impl Follower,
+    shutdown: Shutdown,
+) {
     while !shutdown.is_triggered() {
         let round = shutdown.guard(list_and_watch(&storage, &prefix, &follower)).await;
         if let Some(Err(error)) = round {

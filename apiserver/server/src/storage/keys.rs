@@ -5,7 +5,7 @@ use bytes::Bytes;
 pub(crate) const ROOT: &str = "/registry";
 
 /// Key prefix of a resource. Core resources and a few legacy groups have no group segment, as tools for etcd expect.
-pub fn folder(group: &str, resource: &str) -> String {
+pub(crate) fn folder(group: &str, resource: &str) -> String {
     match (group, resource) {
         ("", "nodes") => format!("{ROOT}/minions"),
         ("", "services") => format!("{ROOT}/services/specs"),
@@ -36,7 +36,7 @@ pub fn folder(group: &str, resource: &str) -> String {
 }
 
 /// Key prefix of a resource's objects in one namespace or in all.
-pub fn prefix(folder: &str, namespace: Option<&str>) -> Bytes {
+pub(crate) fn prefix(folder: &str, namespace: Option<&str>) -> Bytes {
     match namespace {
         Some(namespace) if !namespace.is_empty() => format!("{folder}/{namespace}/").into(),
         _ => format!("{folder}/").into(),
@@ -44,7 +44,7 @@ pub fn prefix(folder: &str, namespace: Option<&str>) -> Bytes {
 }
 
 /// Key of an object; `namespace` is empty for cluster scope.
-pub fn object(folder: &str, namespace: &str, name: &str) -> Bytes {
+pub(crate) fn object(folder: &str, namespace: &str, name: &str) -> Bytes {
     if namespace.is_empty() {
         format!("{folder}/{name}").into()
     } else {
@@ -53,12 +53,12 @@ pub fn object(folder: &str, namespace: &str, name: &str) -> Bytes {
 }
 
 /// Fence key of an elected component's Lease.
-pub fn fence(namespace: &str, name: &str) -> Bytes {
+pub(crate) fn fence(namespace: &str, name: &str) -> Bytes {
     format!("/trireme/fences/{namespace}/{name}").into()
 }
 
 /// First key after all keys with this prefix.
-pub fn prefix_end(prefix: &[u8]) -> Bytes {
+pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {

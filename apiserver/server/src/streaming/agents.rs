@@ -26,18 +26,18 @@ const DEFAULT_PORT: u64 = 10_250;
 
 /// Address of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
+pub(crate) struct Address {
     /// IP address or host name.
     pub host: String,
     pub port: u16,
 }
 
 /// Client for node agents.
-pub struct Agents;
+pub(crate) struct Agents;
 
 impl Agents {
     /// Reads the address of a node's agent.
-    pub async fn address(server: &Server, node: &str) -> Result<Address, Status> {
+    pub(crate) async fn address(server: &Server, node: &str) -> Result<Address, Status> {
         let key = keys::object(&keys::folder("", "nodes"), "", node);
         let item = server.storage.get_local(&key).await?.item;
         let item = item.ok_or_else(|| Status::not_found("", "nodes", node))?;
@@ -55,7 +55,10 @@ impl Agents {
     }
 
     /// Connects to an agent. The connection carries one request.
-    pub async fn connect(server: &Server, address: &Address) -> Result<SendRequest<Body>, Status> {
+    pub(crate) async fn connect(
+        server: &Server,
+        address: &Address,
+    ) -> Result<SendRequest<Body>, Status> {
         let failed = |what: &str, error: &dyn std::fmt::Display| {
             let text = format!("error dialing backend: {what} {}: {error}", address.host);
             Status::new(500, "InternalError", &text)

@@ -28,7 +28,7 @@ const MAX_ERROR_BYTES: usize = 16 * 1024;
 const ERROR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Request to be forwarded.
-pub struct Passed {
+pub(crate) struct Passed {
     /// Method, headers and the client's upgrade.
     pub parts: Parts,
     pub body: Body,
@@ -39,7 +39,7 @@ pub struct Passed {
 }
 
 /// Forwards a request.
-pub async fn pass(to: SendRequest<Body>, passed: Passed) -> Result<Response<Body>, Status> {
+pub(crate) async fn pass(to: SendRequest<Body>, passed: Passed) -> Result<Response<Body>, Status> {
     let mut to = to;
     let Passed { parts, body, target, host } = passed;
     let failed = |error: &dyn std::fmt::Display| {
@@ -82,7 +82,7 @@ pub async fn pass(to: SendRequest<Body>, passed: Passed) -> Result<Response<Body
 }
 
 /// Reads the text of an error response; truncated at the size limit or timeout.
-pub async fn error_text<B>(mut body: B) -> String
+pub(crate) async fn error_text<B>(mut body: B) -> String
 where
     B: http_body::Body<Data = Bytes> + Unpin,
 {

@@ -11,7 +11,7 @@ use crate::fields;
 
 /// Policy of either kind.
 #[derive(Debug)]
-pub struct Policy {
+pub(crate) struct Policy {
     pub name: String,
     pub matcher: Matcher,
     pub conditions: Conditions,
@@ -30,7 +30,7 @@ pub struct Policy {
 
 /// One of `validations`.
 #[derive(Debug)]
-pub struct Validation {
+pub(crate) struct Validation {
     pub expression: Expression,
     pub message: String,
     pub message_expression: Option<Expression>,
@@ -39,14 +39,14 @@ pub struct Validation {
 
 /// One of `mutations`.
 #[derive(Debug)]
-pub enum Mutation {
+pub(crate) enum Mutation {
     JsonPatch(Expression),
     ApplyConfiguration(Expression),
 }
 
 /// Binding of a policy.
 #[derive(Debug)]
-pub struct Binding {
+pub(crate) struct Binding {
     pub name: String,
     pub policy: String,
     pub matcher: Option<Matcher>,
@@ -61,7 +61,7 @@ pub struct Binding {
 }
 
 impl Policy {
-    pub fn new(policy: &Value) -> Result<Self, selector::Error> {
+    pub(crate) fn new(policy: &Value) -> Result<Self, selector::Error> {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
         let text = |value: &Value, path: &str| fields::text(value, path).to_owned();
         let param_kind = spec.get("paramKind").filter(|kind| !kind.is_null());
@@ -135,7 +135,7 @@ impl Mutation {
 }
 
 impl Binding {
-    pub fn new(binding: &Value) -> Result<Self, selector::Error> {
+    pub(crate) fn new(binding: &Value) -> Result<Self, selector::Error> {
         let spec = binding.get("spec").unwrap_or(&Value::Null);
         let field = |name: &str| spec.get(name).filter(|value| !value.is_null());
         let actions = fields::texts(spec, "/validationActions");

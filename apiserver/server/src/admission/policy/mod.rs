@@ -12,5 +12,5 @@ mod parameters;
 mod registry;
 mod validating;
 
-pub use self::registry::Policies;
+pub(crate) use self::registry::Policies;
 pub(super) use self::{mutating::MutatingPolicy, validating::ValidatingPolicy};

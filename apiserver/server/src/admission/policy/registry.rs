@@ -16,14 +16,14 @@ pub(crate) type Bound = (Arc<Policy>, Vec<Arc<Binding>>);
 
 /// All policies.
 #[derive(Default)]
-pub struct Policies {
+pub(crate) struct Policies {
     pub mutating: Arc<Compiled>,
     pub validating: Arc<Compiled>,
 }
 
 /// Policies of one kind that have bindings.
 #[derive(Default)]
-pub struct Compiled {
+pub(crate) struct Compiled {
     objects: Mutex<Objects>,
     bound: ArcSwap<Vec<Bound>>,
 }
@@ -43,7 +43,7 @@ struct Follower<T> {
 
 impl Policies {
     /// Follows policies and bindings until shutdown.
-    pub fn start(&self, storage: &storage::Shared, shutdown: &Shutdown) {
+    pub(crate) fn start(&self, storage: &storage::Shared, shutdown: &Shutdown) {
         for (prefix, compiled) in [("mutating", &self.mutating), ("validating", &self.validating)] {
             let follow = |resource: &str| {
                 let folder = keys::folder("admissionregistration.k8s.io", resource);
@@ -71,7 +71,7 @@ impl Policies {
 
 impl Compiled {
     /// Policies that have bindings, in the order of their names.
-    pub fn load(&self) -> Arc<Vec<Bound>> {
+    pub(crate) fn load(&self) -> Arc<Vec<Bound>> {
         self.bound.load_full()
     }
 

@@ -30,7 +30,10 @@ struct Quota {
 
 /// Checks a write against its namespace's quotas; returns the updates of their usage for the write's transaction, or
 /// 403 when a quota is exceeded.
-pub async fn charge(review: &Review<'_>, new: Option<&Value>) -> Result<Option<Txn>, Status> {
+pub(crate) async fn charge(
+    review: &Review<'_>,
+    new: Option<&Value>,
+) -> Result<Option<Txn>, Status> {
     let Some(new) = new.filter(|_| can_increase_usage(review)) else { return Ok(None) };
     let quotas = quotas(review, new).await?;
     if quotas.is_empty() {

@@ -25,7 +25,7 @@ const DEFAULT_TIMEOUT: i64 = 10;
 
 /// One webhook.
 #[derive(Debug)]
-pub struct Webhook {
+pub(crate) struct Webhook {
     pub name: String,
     /// Name of its configuration.
     pub configuration: String,
@@ -45,21 +45,21 @@ pub struct Webhook {
 
 /// Webhooks of all configurations of one kind, by the configurations' names.
 #[derive(Default)]
-pub struct Compiled {
+pub(crate) struct Compiled {
     by_configuration: Mutex<BTreeMap<String, Vec<Arc<Webhook>>>>,
     all: ArcSwap<Vec<Arc<Webhook>>>,
 }
 
 /// All webhooks.
 #[derive(Default)]
-pub struct Webhooks {
+pub(crate) struct Webhooks {
     pub mutating: Arc<Compiled>,
     pub validating: Arc<Compiled>,
 }
 
 impl Webhooks {
     /// Follows the configurations until shutdown.
-    pub fn start(&self, storage: &storage::Shared, shutdown: &Shutdown) {
+    pub(crate) fn start(&self, storage: &storage::Shared, shutdown: &Shutdown) {
         for (name, resource, compiled) in [
             ("mutating-webhooks", "mutatingwebhookconfigurations", &self.mutating),
             ("validating-webhooks", "validatingwebhookconfigurations", &self.validating),
@@ -75,7 +75,7 @@ impl Webhooks {
 
 impl Compiled {
     /// Webhooks in the order in which they are called: by configuration, then as listed.
-    pub fn load(&self) -> Arc<Vec<Arc<Webhook>>> {
+    pub(crate) fn load(&self) -> Arc<Vec<Arc<Webhook>>> {
         self.all.load_full()
     }
 
@@ -147,7 +147,7 @@ impl Webhook {
     }
 
     /// Returns whether the match conditions hold.
-    pub async fn applies(
+    pub(crate) async fn applies(
         &self,
         review: &Review<'_>,
         kind: &Kind,
@@ -162,7 +162,7 @@ impl Webhook {
     }
 
     /// 400: a dry run must have no effects.
-    pub fn refuse_dry_run(&self) -> Status {
+    pub(crate) fn refuse_dry_run(&self) -> Status {
         Status::bad_request(&format!("admission webhook {:?} does not support dry run", self.name))
     }
 }

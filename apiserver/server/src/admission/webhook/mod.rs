@@ -10,7 +10,7 @@ mod mutating;
 pub(super) mod review;
 mod validating;
 
-pub use self::configuration::Webhooks;
+pub(crate) use self::configuration::Webhooks;
 pub(super) use self::{
     mutating::{MutatingWebhook, complete},
     validating::ValidatingWebhook,

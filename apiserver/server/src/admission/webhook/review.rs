@@ -12,7 +12,7 @@ use crate::kind::Kind;
 
 /// Version of AdmissionReview.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Version {
+pub(crate) enum Version {
     V1,
     V1Beta1,
 }

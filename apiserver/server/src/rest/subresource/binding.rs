@@ -32,7 +32,7 @@ pub(super) async fn binding(call: &Call) -> Result<Answer, Status> {
 }
 
 /// POST `bindings`, with the Pod's name in the body.
-pub async fn bindings(call: &Call) -> Result<Answer, Status> {
+pub(crate) async fn bindings(call: &Call) -> Result<Answer, Status> {
     let (mut binding, options) = decode(call)?;
     before::drop_system_metadata(&mut binding);
     let name = fields::text(&binding, "/metadata/name").to_owned();

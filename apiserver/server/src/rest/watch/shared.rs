@@ -19,7 +19,7 @@ const TREES: usize = 1024;
 
 /// Key of an encoded event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Key {
+pub(crate) struct Key {
     pub revision: i64,
     pub object: Bytes,
     pub kind: Kind,
@@ -32,14 +32,14 @@ pub struct Key {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Include {
+pub(crate) enum Include {
     None,
     #[default]
     Metadata,
     Object,
 }
 
-pub struct SharedEvents {
+pub(crate) struct SharedEvents {
     slots: Vec<Mutex<Option<(Key, Bytes)>>>,
     trees: Vec<Mutex<Option<Tree>>>,
 }
@@ -58,7 +58,7 @@ impl Default for SharedEvents {
 
 impl SharedEvents {
     /// Returns a stored object, reduced by `visible`, from the cache or parsed; `None` if it is unreadable.
-    pub fn tree(
+    pub(crate) fn tree(
         &self,
         (key, revision): (&Bytes, i64),
         stored: &[u8],
@@ -79,7 +79,7 @@ impl SharedEvents {
     }
 
     /// Returns an encoded event from the cache, or encodes it.
-    pub fn get(&self, key: Key, encode: impl FnOnce() -> Bytes) -> Bytes {
+    pub(crate) fn get(&self, key: Key, encode: impl FnOnce() -> Bytes) -> Bytes {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let at = usize::try_from(hasher.finish() % SLOTS as u64).unwrap_or(0);
@@ -96,7 +96,7 @@ impl SharedEvents {
 
 /// Type of a watch event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub(crate) enum Kind {
     Added,
     Modified,
     Deleted,
