@@ -28,7 +28,7 @@ PROGRAMS = {
     'coredns': 'the DNS tests of the suite with CoreDNS',
     'metrics_server': 'metrics-server: kubectl top and an autoscaled Deployment',
     'envtest': "an operator's tests with controller-runtime's envtest",
-    'csi': 'external-attacher and a CSI driver on our nodes',
+    'csi': "a CSI driver with upstream's sidecars on our nodes",
     'cert_manager': 'cert-manager: certificates, its webhook and its cainjector',
     'prometheus_operator': 'prometheus-operator: a Prometheus that scrapes it',
     'helm': 'Helm 4: a chart with definitions and hooks',
