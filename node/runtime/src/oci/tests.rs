@@ -104,6 +104,11 @@ impl Node {
         .await
     }
 
+    /// Waits for the line `up`. A signal right after the start may reach `runc init` instead of the program.
+    async fn until_up(&self) {
+        stdx::wait::wait_until("the container is up", || self.log().contains("stdout F up")).await;
+    }
+
     /// Lines of the log, without timestamps.
     fn log(&self) -> HashSet<String> {
         let text = std::fs::read_to_string(self.dir.join("main.log")).unwrap_or_default();
@@ -163,8 +168,7 @@ async fn a_restarted_agent_restores_running_containers() {
     let sandbox = node.sandbox().await;
     let script = "trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.05; done";
     let id = node.start(&sandbox, node.shell(script)).await;
-    until_some("the container logs", || async { node.log().contains("stdout F up").then_some(()) })
-        .await;
+    node.until_up().await;
 
     let again = open("oci", node.config.clone()).unwrap();
     let found = again.inspect_container(&id).await.unwrap();
@@ -225,7 +229,9 @@ async fn containers_with_a_shared_process_namespace_see_each_other() {
 async fn a_container_that_ignores_its_stop_signal_is_killed_after_the_grace_period() {
     let Some(node) = Node::new("kill").await else { return };
     let sandbox = node.sandbox().await;
-    let id = node.start(&sandbox, node.shell("trap '' TERM; while :; do sleep 1; done")).await;
+    let id =
+        node.start(&sandbox, node.shell("trap '' TERM; echo up; while :; do sleep 1; done")).await;
+    node.until_up().await;
     let grace = Duration::from_millis(200);
     node.runtime.stop_container(&id, None, grace).await.unwrap();
     let exit = node.exit(&id).await;

@@ -23,7 +23,7 @@ async fn a_container_whose_shim_died_is_killed_before_its_exit_is_reported() {
     let program = PathBuf::from(format!("/proc/{pid}/exe"));
     assert!(program.read_link().is_ok());
     kill_shim(&id);
-    until_some("the container has started", || async {
+    until_some("the container's state is unknown", || async {
         let state = node.runtime.inspect_container(&id).await.unwrap().state;
         (state == ContainerState::Unknown).then_some(())
     })
@@ -80,7 +80,8 @@ async fn a_container_is_killed_when_its_stop_signal_cannot_be_sent() {
     });
     let Some(node) = node.await else { return };
     let sandbox = node.sandbox().await;
-    let id = node.start(&sandbox, node.shell("while :; do sleep 1; done")).await;
+    let id = node.start(&sandbox, node.shell("echo up; while :; do sleep 1; done")).await;
+    node.until_up().await;
     node.runtime.stop_container(&id, Some("SIGRTMIN+3"), TIMEOUT).await.unwrap();
     assert_eq!(node.exit(&id).await.code, 137);
     node.cleanup().await;
