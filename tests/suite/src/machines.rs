@@ -12,15 +12,13 @@ const LOWER_EVICTION_THRESHOLD: &str = "echo 'eviction-hard: nodefs.available<10
     pid=$(cat /run/trireme/node.pid); kill $pid; while kill -0 $pid 2>/dev/null; do sleep 0.1; done; \
     trireme service start";
 
-/// Creates a cluster on the first machine.
-const INIT: &str = "trireme init --profile fast -o json";
-
 /// Forms a cluster: `trireme init` on the first machine, and the join commands that it prints on the others, whose
 /// roles are `server` or `node`. Prints the duration of each command.
 #[allow(clippy::print_stdout, reason = "it prints figures")]
 pub async fn form_cluster(first: &Machine, others: &[(&Machine, &str)]) -> Result<()> {
     let start = Instant::now();
-    let created = first.run(INIT).await?;
+    // The default profile: with `fast`, a node whose restart takes 2.5 s on a busy host counts as lost.
+    let created = first.run("trireme init -o json").await?;
     println!("init: {:.2} s", start.elapsed().as_secs_f64());
     first.run(LOWER_EVICTION_THRESHOLD).await?;
     let created: Value = serde_json::from_str(&created)?;
@@ -45,7 +43,8 @@ pub async fn four_machines(site: &Site) -> Result<[Machine; 4]> {
     }
     let machines: [Machine; 4] = machines.try_into().ok().context("four machines")?;
     let [m1, m2, m3, m4] = &machines;
-    let created: Value = serde_json::from_str(&m1.run(INIT).await?)?;
+    let created: Value =
+        serde_json::from_str(&m1.run("trireme init --profile fast -o json").await?)?;
     m1.run(LOWER_EVICTION_THRESHOLD).await?;
     let join = async |machine: &Machine, role: &str| {
         machine.run(created["join"][role].as_str().context("a command")?).await?;

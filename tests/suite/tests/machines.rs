@@ -128,7 +128,8 @@ async fn three_machines_run_a_database_through_failures_and_an_upgrade() -> Resu
     let failures = written(master).await?.1.len();
     upgrade(masters.iter().copied().chain([&new, n4, n5]), &new).await?;
     let (stored, failed) = written(&new).await?;
-    assert_eq!(failed.len(), failures, "writes failed during the upgrade: {failed:?}");
+    let events = kubectl(&new, "get events").await?;
+    assert_eq!(failed[failures..], [""; 0], "writes failed during the upgrade\n{events}");
     println!(
         "{} rows, longest pause of the writer {} ms",
         stored.len(),

@@ -32,7 +32,7 @@ spec:
               # fsGroup makes the directory group-writable at each start, which PostgreSQL rejects.
               chmod 0700 $PGDATA
               exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp
-          readinessProbe: {exec: {command: [pg_isready, -h, 127.0.0.1]}, periodSeconds: 1}
+          readinessProbe: {exec: {command: [pg_isready, -h, 127.0.0.1]}, periodSeconds: 1, timeoutSeconds: 30}
           volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
     - metadata: {name: data}
