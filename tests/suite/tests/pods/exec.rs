@@ -50,9 +50,10 @@ async fn exec_passes_the_terminal_size() -> Result<()> {
     let ns = Namespace::create(&cluster, "terminal").await?;
     ns.run("plain", SLEEP).await?;
     ns.until_ready("plain").await;
-    // `script` gives kubectl a terminal, whose size arrives after the command has started.
+    // `script` gives kubectl a terminal, whose size arrives after the command has started. Until then `stty`
+    // prints no size, but succeeds.
     let config = ns.kubectl.kubeconfig.display();
-    let size = "sh -c 'until stty size; do sleep 0.1; done 2>/dev/null'";
+    let size = "sh -c 'until stty size | grep 3; do sleep 0.1; done 2>/dev/null'";
     let exec = format!("kubectl --kubeconfig {config} exec -n terminal -it plain -- {size}");
     let mut script = tokio::process::Command::new("script");
     script.args(["-qec", &format!("stty rows 33 cols 77; {exec}"), "/dev/null"]);
