@@ -35,6 +35,8 @@ struct State {
     /// Status that was written last. The API server may store it in another form, which is no
     /// reason to write it again.
     written: Option<PodStatus>,
+    /// Uid of the object that was written last, to which alone the next patch applies.
+    written_uid: Option<String>,
 }
 
 enum Phase {
@@ -81,7 +83,7 @@ impl State {
 impl StatusWriter {
     pub(crate) fn new(client: Client, id: PodId, pod: &Pod, shutdown: Shutdown) -> Arc<Self> {
         let stored = (spec::revision(pod), pod.status.clone().unwrap_or_default());
-        let state = State { phase: Phase::Idle, stored, written: None };
+        let state = State { phase: Phase::Idle, stored, written: None, written_uid: None };
         let is_mirrored = spec::is_static(pod);
         Arc::new(Self { client, id, is_mirrored, shutdown, state: watch::Sender::new(state) })
     }
@@ -96,6 +98,7 @@ impl StatusWriter {
         self.state.send_modify(|state| {
             state.stored = (None, PodStatus::default());
             state.written = None;
+            state.written_uid = None;
         });
     }
 
@@ -140,13 +143,17 @@ impl StatusWriter {
         let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
         loop {
             let _ = tokio::time::timeout(BATCH_DELAY, state.wait_for(State::is_urgent)).await;
-            let mut next = None;
-            self.state.send_modify(|state| next = state.next_patch());
+            let (mut next, mut mirror_uid) = (None, None);
+            self.state.send_modify(|state| {
+                next = state.next_patch();
+                mirror_uid = state.written_uid.clone().filter(|_| self.is_mirrored);
+            });
             let Some((status, patch)) = next else { return };
             let mut patch = json!({"status": patch});
-            if !self.is_mirrored {
+            let uid = if self.is_mirrored { mirror_uid.as_ref() } else { Some(&self.id.uid) };
+            if let Some(uid) = uid {
                 // Rejected if another Pod has the name now.
-                patch["metadata"] = json!({"uid": self.id.uid});
+                patch["metadata"] = json!({"uid": uid});
             }
             let (namespace, name) = (&self.id.namespace, &self.id.name);
             let patched =
@@ -161,6 +168,11 @@ impl StatusWriter {
                 }
                 Err(error) => error,
             };
+            if mirror_uid.is_some() && (error.is_conflict() || error.is_invalid()) {
+                // A new mirror Pod needs the whole status.
+                self.reset();
+                continue;
+            }
             if self.is_object_gone(&error).await {
                 self.state.send_modify(|state| state.phase = Phase::Stopped);
                 return;
@@ -185,6 +197,7 @@ impl StatusWriter {
                 state.phase = Phase::Idle;
             }
             state.written = Some(written);
+            state.written_uid.clone_from(&pod.metadata.uid);
             state.observe(pod);
         });
         is_done
@@ -240,5 +253,19 @@ mod tests {
         writer.write(phase("Running"), true);
         writer.flushed().await;
         assert!(api.get("pods", "default", "web").unwrap()["status"].is_null());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_recreated_mirror_pod_gets_the_whole_status() {
+        let api = Api::new();
+        let mut writer = writer(&api, "hash", "first");
+        Arc::get_mut(&mut writer).unwrap().is_mirrored = true;
+        writer.write(phase("Running"), true);
+        writer.flushed().await;
+        api.put("pods", pod("second"));
+        writer.write(PodStatus { message: Some("m".into()), ..phase("Running") }, true);
+        writer.flushed().await;
+        let stored = api.get("pods", "default", "web").unwrap();
+        assert_eq!(stored["status"], json!({"phase": "Running", "message": "m"}));
     }
 }
