@@ -31,7 +31,7 @@ pub async fn until_ready(namespace: &Namespace, count: usize) {
     loop {
         let found = pods(namespace).await;
         let pods = found.as_deref().unwrap_or_default();
-        if pods.len() == count && pods.iter().all(is_ready) {
+        if found.is_ok() && pods.len() == count && pods.iter().all(is_ready) {
             return;
         }
         if Instant::now() >= end {

@@ -8,7 +8,9 @@ use suite::web;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_pods_spread_over_fifty_simulated_nodes() -> Result<()> {
-    let mut cluster = Cluster::start(Options::simulated(50)).await?;
+    // The heartbeats of the fast profile alone would keep unoptimised masters busy.
+    let options = Options { flags: vec!["--profile=upstream".into()], ..Options::simulated(50) };
+    let mut cluster = Cluster::start(options).await?;
     let ns = Namespace::create(&cluster, "large").await?;
     web::apply(&ns).await?;
     ns.kubectl.stdout(&["scale", "deployment/web", "--replicas=200"]).await?;
