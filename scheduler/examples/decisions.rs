@@ -156,7 +156,7 @@ fn main() {
         let (placed, mut took, all) = measure(&case, nodes, pods);
         took.sort();
         let percent = |part: usize| took[(took.len() * part / 100).min(took.len() - 1)];
-        #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
+        #[expect(clippy::cast_precision_loss, reason = "the rate is only printed")]
         let rate = took.len() as f64 / all.as_secs_f64();
         let _ = writeln!(
             out,

@@ -52,7 +52,7 @@ pub enum ClientAuth {
     /// Not requested.
     #[default]
     None,
-    /// Requested, verified if presented. ClientVerifier may authenticate by token instead.
+    /// Requested, verified if presented. Clients may authenticate by token instead.
     Optional,
     /// Requested but not verified during the handshake: see [`ServerTls::client_verifier`].
     Requested,
@@ -67,7 +67,7 @@ pub struct ServerTls {
     pub cert: PathBuf,
     /// Private key, PEM.
     pub key: PathBuf,
-    /// ReloadingVerifier of client certificates.
+    /// Authorities of client certificates.
     pub client_ca: Option<PathBuf>,
     /// Client certificate policy.
     pub client_auth: ClientAuth,
@@ -113,7 +113,7 @@ impl Default for Limits {
 /// Files and options of a client's TLS configuration.
 #[derive(Clone, Debug, Default)]
 pub struct ClientTls {
-    /// ReloadingVerifier of server certificates.
+    /// Authorities of server certificates.
     pub ca: Option<PathBuf>,
     /// Client certificate.
     pub cert: Option<PathBuf>,
@@ -205,7 +205,7 @@ fn client_verifier(
         let roots = Arc::new(roots(&ca)?);
         let mut verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
         if let Some(crl) = &crl {
-            // ReloadingVerifier without a revocation list in the file revoke nothing.
+            // Authorities without a revocation list in the file revoke nothing.
             verifier = verifier
                 .with_crls(revocations(crl)?)
                 .only_check_end_entity_revocation()
@@ -362,7 +362,7 @@ fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
         .map_err(|source| Error::Pem { path: "private key".into(), source })
 }
 
-/// ReloadingVerifier of a PEM text.
+/// Authorities of a PEM text.
 fn roots(pem: &[u8]) -> Result<RootCertStore, Error> {
     let mut store = RootCertStore::empty();
     for certificate in certificates(pem)? {

@@ -31,7 +31,7 @@ use std::{
 
 /// Time after which a volume is detached from a node that is not ready and still lists it.
 const FORCE_DETACH_TIMEOUT: Duration = Duration::from_secs(6 * 60);
-/// Interval at which a volume is looked at that such a node still lists.
+/// Interval between checks of a volume that such a node still lists.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Taint of nodes that are shut down for certain.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";

@@ -116,7 +116,7 @@ pub(crate) async fn connect(socket: &Path) -> Result<Channel, Error> {
 }
 
 impl Driver {
-    /// Connects to a driver and asks what it can do.
+    /// Connects to a driver and reads its capabilities.
     pub async fn connect(socket: &Path) -> Result<Self, Error> {
         let mut client = NodeClient::new(connect(socket).await?);
         let response = client.node_get_capabilities(pb::NodeGetCapabilitiesRequest {}).await?;

@@ -1,10 +1,10 @@
 //! Drivers of the Container Storage Interface on a node.
 //!
 //! A driver runs as a Pod and serves gRPC on a Unix socket. Its registrar puts another socket into the agent's directory
-//! of plugins; [`registration`] finds it there and says so to the driver. A [`Driver`] then mounts volumes in two steps:
+//! of plugins; [`registration`] finds it there and notifies the registrar. A [`Driver`] then mounts volumes in two steps:
 //! it stages a volume once per node, and publishes it once per Pod.
 //!
-//! This crate knows sockets and calls. Which volume belongs to which Pod is the node agent's business.
+//! This crate implements the sockets and calls; the node agent maps volumes to Pods.
 
 mod driver;
 pub mod registration;

@@ -10,14 +10,14 @@ use crate::pb::registration::{InfoRequest, PluginInfo, RegistrationStatus};
 
 /// Plugin type of drivers.
 const CSI_PLUGIN: &str = "CSIPlugin";
-/// Major version of the interface that is spoken.
+/// Supported major version of CSI.
 const MAJOR_VERSION: &str = "1.";
 /// Timeout of a registrar's answer. Other plugins wait meanwhile.
 const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval between looks at the directory.
+/// Interval between scans of the directory.
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A driver that wants to be used.
+/// A driver that requests its registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plugin {
     pub name: String,
@@ -47,7 +47,7 @@ impl Directory {
         Self { path: path.into(), known: BTreeMap::new() }
     }
 
-    /// Looks for sockets that came, were replaced or went.
+    /// Finds sockets that were added, replaced or removed.
     pub async fn scan(&mut self) -> Vec<Change> {
         let found = sockets(&self.path);
         let mut changes = Vec::new();
@@ -67,7 +67,7 @@ impl Directory {
                     self.known.insert(socket, (made, plugin.as_ref().map(|one| one.name.clone())));
                     changes.extend(plugin.map(Change::Added));
                 }
-                // Its server may not listen yet: the next look asks again.
+                // Its server may not listen yet: the next scan retries.
                 Ok(Err(error)) => tracing::debug!(%error, "plugin does not answer yet"),
                 Err(_) => tracing::warn!(socket = %socket.display(), "plugin does not answer"),
             }
@@ -75,14 +75,14 @@ impl Directory {
         changes
     }
 
-    /// Asks for a plugin again at the next look, because it could not be used now.
+    /// Reports a plugin again at the next scan, after its registration has failed.
     pub fn forget(&mut self, plugin: &Plugin) {
         self.known.remove(&plugin.registrar);
     }
 }
 
 impl Plugin {
-    /// Tells the registrar what became of the registration; a registrar exits when it failed.
+    /// Sends the result of the registration to the registrar, which exits after a failure.
     pub async fn notify(&self, result: Result<(), String>) -> Result<(), Error> {
         let mut client = RegistrationClient::new(connect(&self.registrar).await?);
         let status = RegistrationStatus {
@@ -94,7 +94,7 @@ impl Plugin {
     }
 }
 
-/// Sockets in a directory and the directories below it, with the time of their making.
+/// Sockets in a directory and the directories below it, with their modification times.
 fn sockets(dir: &Path) -> BTreeMap<PathBuf, SystemTime> {
     use std::os::unix::fs::FileTypeExt;
     let mut found = BTreeMap::new();

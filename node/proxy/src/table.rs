@@ -293,8 +293,8 @@ impl Changes {
     }
 }
 
-/// Assigns slots to endpoints. Existing endpoints keep theirs, unless the id of slots decreases
-/// below it.
+/// Assigns slots to endpoints. Existing endpoints keep theirs, unless the number of slots
+/// decreases below it.
 fn assign_slots(before: Vec<Backend>, backends: &BTreeSet<Backend>) -> Vec<Backend> {
     let known: BTreeSet<Backend> = before.iter().copied().collect();
     let mut new = backends.difference(&known).copied();

@@ -36,7 +36,7 @@ impl ResolvesClientCert for ReloadingIdentity {
     }
 }
 
-/// Verifies peers by authorities in files. ClientVerifier get no root hints, because the authorities may change.
+/// Verifies peers by authorities in files. Clients get no root hints, because the authorities may change.
 #[derive(Debug)]
 pub(super) struct ReloadingVerifier<V: ?Sized> {
     pub(super) verifier: Reload<Arc<V>, Error>,

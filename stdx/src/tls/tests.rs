@@ -58,7 +58,7 @@ impl Files {
         }
     }
 
-    /// Whether the handshake of a client with this certificate succeeds.
+    /// Whether a server with these restrictions accepts a client's certificate.
     async fn accepts(&self, limits: &Limits, client: &Issued) -> bool {
         self.handshake(self.server().load_limited(limits).unwrap(), client).await
     }
@@ -131,11 +131,14 @@ async fn a_running_server_reloads_changed_files() {
     files.write("ca.crt", files.authority.cert_pem());
     files.write("server.crt", &renewed.cert_pem);
     let client = files.issue("good");
-    assert!(!files.handshake(server.clone(), &client).await, "half a pair: the old one is shown");
+    assert!(
+        !files.handshake(server.clone(), &client).await,
+        "the old certificate is served until the key matches"
+    );
     files.write("server.key", &renewed.key_pem);
     files.revoke(&bad);
     assert!(files.handshake(server.clone(), &client).await);
-    assert!(!files.handshake(server, &good).await, "its authority has gone");
+    assert!(!files.handshake(server, &good).await, "its authority was removed");
 }
 
 #[tokio::test]

@@ -89,7 +89,7 @@ impl Registers {
         match (answer.succeeded, inner) {
             (true, Answer::ResponsePut(_)) => Some(Outcome::Written(revision)),
             (false, Answer::ResponseRange(found)) => Some(Outcome::Refused(first(&found.kvs)?)),
-            (_, other) => panic!("a transaction answered with {other:?}"),
+            (_, other) => panic!("unexpected response in a transaction: {other:?}"),
         }
     }
 }

@@ -148,7 +148,7 @@ impl Member {
         let copied = copy_consistently(&old, &new);
         drop(process);
         copied.expect("a state directory that can be copied");
-        fs::remove_dir_all(&old).expect("a directory of ours");
+        fs::remove_dir_all(&old).expect("the old state can be removed");
     }
 
     fn dir(&self) -> PathBuf {

@@ -251,7 +251,7 @@ pub(crate) async fn unmount_orphans(ctx: &Ctx, pods: &PodManager) {
     }
 }
 
-/// One volume on its way into a Pod.
+/// A volume that is being mounted for a Pod.
 struct VolumeMount<'a> {
     ctx: &'a Ctx,
     pod: &'a Pod,

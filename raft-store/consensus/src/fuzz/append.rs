@@ -47,7 +47,7 @@ fn decode(input: &[u8]) -> Outcome {
         if let Ok(request) = request {
             let entries = request.entries.len();
             let again = wire::to_append_request(wire::append_request(request));
-            assert_eq!(again.expect("it was written here").entries.len(), entries);
+            assert_eq!(again.expect("an encoded message can be decoded").entries.len(), entries);
         }
         outcome
     } else {

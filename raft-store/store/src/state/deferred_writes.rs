@@ -175,7 +175,7 @@ mod tests {
         let mut last = 20;
         while !disk.is_deferring() {
             last += 1;
-            assert!(last < 1000, "RocksDB finds no room for a file");
+            assert!(last < 1000, "RocksDB has not run out of space");
             put(disk, last, 256 << 10);
             wanted(last);
             std::thread::park_timeout(Duration::from_millis(5));

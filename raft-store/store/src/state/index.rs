@@ -51,7 +51,6 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Number of the version, counted from 1 since the key was created.
     pub(crate) fn version(&self) -> i64 {
         self.version.get().cast_signed()
     }

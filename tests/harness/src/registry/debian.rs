@@ -37,7 +37,7 @@ pub async fn debian(dir: &Path, packages: &[&str]) -> Result<Image> {
     let output = command.args(["-c", SCRIPT, "debian"]).arg(dir).args(packages).output().await?;
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "packages {packages:?}: {error}");
-    std::fs::remove_dir_all(dir).context("removing what the image was made of")?;
+    std::fs::remove_dir_all(dir).context("removing the files of the image")?;
     let path = "/usr/lib/postgresql/15/bin:/usr/sbin:/usr/bin";
     let config = json!({"Env": [format!("PATH={path}"), "LC_ALL=C.UTF-8"], "Cmd": ["/bin/sh"]});
     Image::new(&config, &[(output.stdout, Packing::Gzip)])

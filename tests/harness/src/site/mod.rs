@@ -92,7 +92,7 @@ impl Site {
         // unshare prints an error when the machine is killed.
         unshare.args(["-c", &start]).stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
         let unshare = unshare.spawn()?;
-        let parent = unshare.id().context("it has just begun")?;
+        let parent = unshare.id().context("unshare has a process ID")?;
         let init = until_some(&format!("machine {name} is up"), || async {
             let children = format!("/proc/{parent}/task/{parent}/children");
             let pid: i32 = std::fs::read_to_string(children).ok()?.trim().parse().ok()?;

@@ -182,7 +182,7 @@ impl Workload {
     /// Waits until every client of registers has got a new response.
     pub async fn until_all_respond(&self) {
         let healed = self.recorder.now();
-        until("clients are answered again", || {
+        until("clients get responses again", || {
             let record = self.recorder.record.lock();
             let enough = (0..CLIENTS).all(|client| {
                 let mut own = record.operations.iter().filter(|one| one.client == client);
@@ -203,7 +203,7 @@ impl Workload {
         leases::all_end(&channels(members)).await;
         let last = last_write(members).await;
         let ended = members.exited();
-        ensure!(ended.is_empty(), "members {ended:?} have ended by themselves");
+        ensure!(ended.is_empty(), "members {ended:?} have exited by themselves");
         let hashes = audit::hashes(members, last).await;
         for watcher in &self.watchers {
             until("a watcher has seen the last write", || async { watcher.position() >= last })

@@ -13,7 +13,7 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<String> {
         if let Some(asked) = lease.confirmed.iter().find(|asked| is_early(evidence, lease, **asked))
         {
             violations.push(format!(
-                "gone at {gone} ms, confirmed for what was asked at {asked}: {lease:?}"
+                "expired at {gone} ms despite a confirmed renewal from {asked} ms: {lease:?}"
             ));
         }
     }

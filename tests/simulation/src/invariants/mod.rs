@@ -24,7 +24,10 @@ pub const INVARIANTS: &[Invariant] = &[
     Invariant { name: "leader completeness", violations: leader_completeness::violations },
     Invariant { name: "state machine safety", violations: state_machine_safety::violations },
     Invariant { name: "linearizable reads", violations: linearizable_reads::violations },
-    Invariant { name: "watches without gap, reorder or double", violations: watches::violations },
+    Invariant {
+        name: "watches without gaps, reordering or duplicates",
+        violations: watches::violations,
+    },
     Invariant { name: "monotonic revisions", violations: monotonic_revisions::violations },
     Invariant { name: "lease expiry", violations: lease_expiry::violations },
     Invariant { name: "membership", violations: membership::violations },

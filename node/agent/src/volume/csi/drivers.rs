@@ -60,7 +60,7 @@ impl Drivers {
     }
 }
 
-/// Registers drivers that come, and removes those that go, until the future is dropped.
+/// Registers new drivers, and removes those whose socket is gone, until the future is dropped.
 pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
     let registry = match create_directories(&ctx.config) {
         Ok(registry) => registry,

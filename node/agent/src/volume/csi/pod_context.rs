@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 const PREFIX: &str = "csi.storage.k8s.io/";
 
-/// Attributes about the Pod, if the driver wants them.
+/// Attributes of the Pod, if the driver requests them.
 pub(super) fn attributes(
     settings: &CSIDriver,
     pod: &Pod,
