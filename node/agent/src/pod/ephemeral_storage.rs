@@ -243,7 +243,7 @@ mod tests {
         };
         let volumes = json!([{"name": "free", "emptyDir": {}},
             {"name": "host", "hostPath": {"path": "/"}},
-            {"name": "memory", "emptyDir": {"medium": "WorkerState", "sizeLimit": "1Mi"}},
+            {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
             {"name": "zero", "emptyDir": {"sizeLimit": "0"}}, {"name": "map", "configMap": {}}]);
         let mut spec = json!({"containers": [container("c", None)], "volumes": volumes});
         assert_eq!(parts(spec.clone()), None);
