@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn a_changed_file_is_reloaded_once_it_is_valid() {
-        let path = std::env::temp_dir().join(format!("trireme-reload-{}", std::process::id()));
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("number");
         std::fs::write(&path, "1").expect("a writable directory");
         let file = path.clone();
         let load = move || std::fs::read_to_string(&file).expect("the file").parse::<u32>();
@@ -103,6 +104,5 @@ mod tests {
         std::fs::write(&path, "22").expect("a writable directory");
         let (value, generation) = number.get_with_generation();
         assert_eq!((*value, generation), (22, 1));
-        std::fs::remove_file(&path).expect("the file");
     }
 }

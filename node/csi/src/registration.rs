@@ -167,9 +167,8 @@ mod tests {
 
     #[tokio::test]
     async fn drivers_come_and_go_with_their_sockets() {
-        let dir = std::env::temp_dir().join(format!("csi-registration-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("a directory");
-        let socket = dir.join("disk.example.com-reg.sock");
+        let dir = tempfile::tempdir().expect("a directory");
+        let socket = dir.path().join("disk.example.com-reg.sock");
         let listener = UnixListener::bind(&socket).expect("a socket");
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -179,7 +178,7 @@ mod tests {
                 tokio::spawn(served);
             }
         });
-        let mut directory = Directory::new(&dir);
+        let mut directory = Directory::new(dir.path());
         let changes = directory.scan().await;
         let [Change::Added(plugin)] = &changes[..] else { panic!("{changes:?}") };
         assert_eq!(plugin.socket, Path::new("/csi/csi.sock"));
@@ -188,6 +187,5 @@ mod tests {
         std::fs::remove_file(&socket).expect("removed");
         assert_eq!(directory.scan().await, [Change::Removed("disk.example.com".to_owned())]);
         server.abort();
-        std::fs::remove_dir_all(&dir).expect("removed");
     }
 }

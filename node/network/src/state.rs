@@ -131,25 +131,24 @@ mod tests {
 
     #[test]
     fn an_address_file_emptied_by_a_power_failure_counts_as_missing() {
-        let dir = std::env::temp_dir().join(format!("trireme-addresses-{}", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
         let config = Config {
             node_name: "n".into(),
             node_ip: Ipv4Addr::new(10, 0, 0, 1),
             pod_cidr: "10.1.0.0/24".parse().unwrap(),
             cluster_cidr: "10.1.0.0/16".parse().unwrap(),
             service_cidr: None,
-            state_dir: dir.clone(),
+            state_dir: dir.path().to_owned(),
             mtu: None,
         };
         State::open(&config).unwrap();
         for content in [&b""[..], &[0; 512]] {
-            fs::write(dir.join("addresses.json"), content).unwrap();
+            fs::write(dir.path().join("addresses.json"), content).unwrap();
             assert!(State::open(&config).unwrap().uids().is_empty());
         }
         State::open(&config).unwrap().acquire("uid", "default/a").unwrap();
         assert_eq!(State::open(&config).unwrap().uids(), ["uid"]);
-        fs::write(dir.join("addresses.json"), "{").unwrap();
+        fs::write(dir.path().join("addresses.json"), "{").unwrap();
         assert!(State::open(&config).is_err(), "a damaged file may contain addresses in use");
-        fs::remove_dir_all(dir).unwrap();
     }
 }

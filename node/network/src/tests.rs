@@ -15,10 +15,11 @@ use std::{
     path::PathBuf,
     time::Duration,
 };
+use tempfile::TempDir;
 
 /// The network namespaces of one test.
 struct Lab {
-    dir: PathBuf,
+    dir: TempDir,
     names: Vec<String>,
 }
 
@@ -27,8 +28,9 @@ impl Lab {
         if !nix::unistd::geteuid().is_root() {
             return None;
         }
-        let dir = format!("trireme-network-{}-{}", names[0], std::process::id());
-        let dir = std::env::temp_dir().join(dir);
+        let mut dir = TempDir::with_prefix("trireme-network-").unwrap();
+        // Removed by `remove` only: the namespaces are mounted in it.
+        dir.disable_cleanup(true);
         let lab = Self { dir, names: names.iter().map(|name| (*name).to_owned()).collect() };
         for name in names {
             netns::create(&lab.path(name)).await.unwrap();
@@ -37,14 +39,14 @@ impl Lab {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.dir.join(name)
+        self.dir.path().join(name)
     }
 
     async fn remove(self) {
         for name in &self.names {
             netns::remove(&self.path(name)).await.unwrap();
         }
-        std::fs::remove_dir_all(&self.dir).unwrap();
+        self.dir.close().unwrap();
     }
 
     /// Connects two namespaces and gives each end an address.
@@ -106,7 +108,7 @@ impl Lab {
             pod_cidr: range.parse().unwrap(),
             cluster_cidr: "10.244.0.0/16".parse().unwrap(),
             service_cidr: Some("10.96.0.0/16".parse().unwrap()),
-            state_dir: self.dir.join(format!("{name}.state")),
+            state_dir: self.dir.path().join(format!("{name}.state")),
             mtu: None,
         };
         self.on(name, || Network::new(config)).await

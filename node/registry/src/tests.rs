@@ -3,7 +3,7 @@
 
 use crate::hosts::Hosts;
 use crate::{Credential, Keyring, Reference};
-use std::path::PathBuf;
+use tempfile::TempDir;
 
 #[test]
 fn references_are_split_into_registry_repository_and_tag_or_digest() {
@@ -61,14 +61,15 @@ fn an_invalid_credential_is_not_quoted_in_the_error() {
     );
 }
 
-fn hosts(name: &str, files: &[(&str, &str)]) -> (PathBuf, Hosts) {
-    let dir = std::env::temp_dir().join(format!("trireme-hosts-{name}-{}", std::process::id()));
+fn hosts(files: &[(&str, &str)]) -> (TempDir, Hosts) {
+    let dir = tempfile::tempdir().unwrap();
     for (file, text) in files {
-        let file = dir.join(file);
+        let file = dir.path().join(file);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(file, text).unwrap();
     }
-    (dir.clone(), Hosts { dirs: vec![dir] })
+    let hosts = Hosts { dirs: vec![dir.path().to_owned()] };
+    (dir, hosts)
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn mirrors_are_tried_in_the_order_of_the_file_and_before_the_registry() {
             x-one = "1"
             x-many = ["2", "3"]
     "#;
-    let (dir, hosts) = hosts("order", &[("docker.io/hosts.toml", file)]);
+    let (dir, hosts) = hosts(&[("docker.io/hosts.toml", file)]);
     let found = hosts.endpoints("docker.io").unwrap();
     let urls: Vec<&str> = found.iter().map(|endpoint| endpoint.url.as_str()).collect();
     let expected = [
@@ -98,11 +99,10 @@ fn mirrors_are_tried_in_the_order_of_the_file_and_before_the_registry() {
     assert_eq!(urls, expected);
     assert!(!found[0].resolves && found[1].resolves && found[2].resolves);
     assert!(found[0].mirror && found[1].mirror && !found[2].mirror);
-    assert_eq!(found[0].tls.ca, [dir.join("docker.io/z.pem")]);
+    assert_eq!(found[0].tls.ca, [dir.path().join("docker.io/z.pem")]);
     assert_eq!(found[0].dial_timeout.as_millis(), 500);
     assert!(found[1].tls.skip_verify && found[1].tls.client.is_some());
     assert_eq!(found[1].headers.len(), 3);
-    std::fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn registries_without_configuration_use_https_except_on_loopback() {
         ("quay.io/me.key", ""),
         ("bad/hosts.toml", "server = 1"),
     ];
-    let (dir, hosts) = hosts("plain", &files);
+    let (dir, hosts) = hosts(&files);
     let urls = |registry: &str| -> Vec<String> {
         let found = hosts.endpoints(registry).unwrap();
         found.iter().map(|endpoint| endpoint.url.to_string()).collect()
@@ -123,9 +123,8 @@ fn registries_without_configuration_use_https_except_on_loopback() {
     assert_eq!(urls("localhost:5000"), ["https://localhost:5000/v2", "http://localhost:5000/v2"]);
     assert_eq!(urls("127.0.0.1:5000")[1], "http://127.0.0.1:5000/v2");
     let tls = hosts.endpoints("quay.io").unwrap()[0].tls.clone();
-    assert_eq!(tls.ca, [dir.join("quay.io/ca.crt")]);
-    assert_eq!(tls.client.unwrap().1, dir.join("quay.io/me.key"));
+    assert_eq!(tls.ca, [dir.path().join("quay.io/ca.crt")]);
+    assert_eq!(tls.client.unwrap().1, dir.path().join("quay.io/me.key"));
     let error = hosts.endpoints("bad").unwrap_err().to_string();
     assert!(error.contains("bad/hosts.toml") && error.contains("server must be a URL"), "{error}");
-    std::fs::remove_dir_all(dir).unwrap();
 }

@@ -296,11 +296,10 @@ mod tests {
     }
 
     /// Creates a directory that looks like a version 2 hierarchy with these groups.
-    fn tree(groups: &[&str]) -> PathBuf {
-        let name = format!("trireme-cgroup-{:08x}", rand::random::<u32>());
-        let root = std::env::temp_dir().join(name);
+    fn tree(groups: &[&str]) -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
         for group in groups {
-            let dir = root.join(group);
+            let dir = root.path().join(group);
             fs::create_dir_all(&dir).unwrap();
             fs::write(dir.join("cgroup.controllers"), "memory pids cpu\n").unwrap();
             for file in ["cpu.max", "cpu.weight", "memory.max", "pids.max"] {
@@ -313,7 +312,7 @@ mod tests {
     #[test]
     fn version_2_groups_delegate_controllers_and_apply_limits() {
         let root = tree(&["", "node", "node/pod", "node/shims"]);
-        let v2 = Hierarchy::V2(root.clone());
+        let v2 = Hierarchy::V2(root.path().to_owned());
         let resources = Resources {
             cpu_shares: 1024,
             cpu_quota: 50_000,
@@ -323,7 +322,7 @@ mod tests {
             ..Resources::default()
         };
         v2.create("/node/pod", &resources).unwrap();
-        let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
+        let read = |file: &str| fs::read_to_string(root.path().join(file)).unwrap_or_default();
         assert_eq!(read("node/pod/cpu.max"), "50000 100000");
         assert_eq!(read("node/pod/cpu.weight"), "100");
         assert_eq!(read("node/pod/memory.max"), (64 << 20).to_string());
@@ -336,8 +335,8 @@ mod tests {
         v2.add_process("/node/shims", 4711).unwrap();
         assert_eq!(read("node/shims/cgroup.procs"), "4711");
         assert_eq!(read("node/shims/cgroup.subtree_control"), "");
-        fs::write(root.join("node/pod/memory.events"), "low 0\noom 3\noom_kill 2\n").unwrap();
+        fs::write(root.path().join("node/pod/memory.events"), "low 0\noom 3\noom_kill 2\n")
+            .unwrap();
         assert_eq!(v2.oom_kills("/node/pod"), 2);
-        fs::remove_dir_all(root).unwrap();
     }
 }

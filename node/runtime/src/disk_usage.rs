@@ -55,32 +55,21 @@ pub fn measure(root: &Path) -> DiskUsage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::path::PathBuf;
-
-    /// Removes the directory at the end of the test.
-    struct Dir(PathBuf);
-
-    impl Drop for Dir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
-    }
 
     #[test]
     fn hard_links_count_once_and_holes_and_link_targets_not_at_all() {
         const MIB: u64 = 1 << 20;
-        let name = format!("trireme-disk-usage-{:08x}", rand::random::<u32>());
-        let dir = Dir(std::env::temp_dir().join(name));
-        let inner = dir.0.join("tree/a/b");
+        let dir = tempfile::tempdir().unwrap();
+        let inner = dir.path().join("tree/a/b");
         fs::create_dir_all(&inner).unwrap();
-        fs::write(dir.0.join("outside"), vec![1; 8 * MIB as usize]).unwrap();
+        fs::write(dir.path().join("outside"), vec![1; 8 * MIB as usize]).unwrap();
         fs::write(inner.join("file"), vec![1; MIB as usize]).unwrap();
-        fs::hard_link(inner.join("file"), dir.0.join("tree/link")).unwrap();
-        std::os::unix::fs::symlink("../outside", dir.0.join("tree/symlink")).unwrap();
+        fs::hard_link(inner.join("file"), dir.path().join("tree/link")).unwrap();
+        std::os::unix::fs::symlink("../outside", dir.path().join("tree/symlink")).unwrap();
         fs::File::create(inner.join("hole")).unwrap().set_len(64 * MIB).unwrap();
-        let usage = measure(&dir.0.join("tree"));
+        let usage = measure(&dir.path().join("tree"));
         assert!((MIB..2 * MIB).contains(&usage.bytes), "{usage:?}");
         assert_eq!(usage.inodes, 6, "three directories, a file, a symbolic link and a hole");
-        assert_eq!(measure(&dir.0.join("missing")), DiskUsage::default());
+        assert_eq!(measure(&dir.path().join("missing")), DiskUsage::default());
     }
 }

@@ -260,33 +260,31 @@ fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use tempfile::TempDir;
+
     use super::*;
 
     fn full() -> io::Error {
         io::ErrorKind::StorageFull.into()
     }
 
-    fn path(name: &str) -> PathBuf {
-        std::env::temp_dir().join(format!("trireme-reserve-{}-{name}", std::process::id()))
-    }
-
-    fn reserve(name: &str) -> Reserve {
-        Reserve::at(path(name), 8192)
+    fn reserve(dir: &TempDir) -> Reserve {
+        Reserve::at(dir.path().join("reserve"), 8192)
     }
 
     #[test]
     fn a_database_that_is_open_elsewhere_is_busy() {
-        let dir = path("locked");
+        let dir = tempfile::tempdir().unwrap();
         let open = rocksdb::DB::open_default(&dir).unwrap();
         let error = rocksdb::DB::open_default(&dir).unwrap_err();
         assert_eq!(storage_error(error).kind(), io::ErrorKind::ResourceBusy);
         drop(open);
-        std::fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]
     fn a_write_on_a_full_disk_releases_the_reserve_and_is_retried() {
-        let reserve = reserve("retried");
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = reserve(&dir);
         reserve.fill().unwrap();
         assert_eq!(reserve.missing(), 0);
         let mut attempts = 0;
@@ -301,14 +299,17 @@ mod tests {
 
     #[test]
     fn a_write_that_fails_although_there_is_space_fails_for_good() {
-        let reserve = Reserve::with_give_up_after(path("gives-up"), 8192, Duration::ZERO);
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = Reserve::with_give_up_after(dir.path().join("reserve"), 8192, Duration::ZERO);
         assert_eq!(reserve.write(|| Err::<(), _>(full())).unwrap_err().kind(), full().kind());
         assert!(!reserve.is_waiting());
     }
 
     #[test]
     fn a_write_is_retried_for_as_long_as_there_is_no_space() {
-        let reserve = Reserve::with_give_up_after(path("none"), u64::MAX, Duration::ZERO);
+        let dir = tempfile::tempdir().unwrap();
+        let reserve =
+            Reserve::with_give_up_after(dir.path().join("reserve"), u64::MAX, Duration::ZERO);
         let mut timer = FullDiskTimer { since: Some(Instant::now()) };
         assert!(!reserve.should_give_up(&mut timer));
         assert!(timer.since.is_none(), "the limit starts anew with the next space");
@@ -317,7 +318,8 @@ mod tests {
     #[test]
     fn other_errors_are_not_retried() {
         let mut attempts = 0;
-        let outcome: io::Result<()> = reserve("other").write(|| {
+        let dir = tempfile::tempdir().unwrap();
+        let outcome: io::Result<()> = reserve(&dir).write(|| {
             attempts += 1;
             Err(io::Error::other("EIO"))
         });
@@ -327,7 +329,8 @@ mod tests {
 
     #[test]
     fn writes_do_not_wait_for_space_while_the_member_ends() {
-        let reserve = reserve("ending");
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = reserve(&dir);
         reserve.end();
         assert_eq!(reserve.write(|| Err::<(), _>(full())).unwrap_err().kind(), full().kind());
         assert!(!reserve.is_waiting());
@@ -335,7 +338,8 @@ mod tests {
 
     #[test]
     fn opening_on_a_full_disk_uses_the_reserve() {
-        let reserve = reserve("open");
+        let dir = tempfile::tempdir().unwrap();
+        let reserve = reserve(&dir);
         assert!(reserve.open(|| Err::<(), _>(full())).is_err(), "nothing is reserved yet");
         reserve.fill().unwrap();
         let opened = reserve.open(|| if reserve.missing() == 0 { Err(full()) } else { Ok(()) });

@@ -219,8 +219,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_write_is_completed_or_dropped() {
-        let dir = std::env::temp_dir().join(format!("trireme-pair-{}", std::process::id()));
-        let (cert, key) = (dir.join("a.crt"), dir.join("a.key"));
+        let dir = tempfile::tempdir().expect("a directory");
+        let (cert, key) = (dir.path().join("a.crt"), dir.path().join("a.key"));
         let authority = authority();
         let new = || authority.issue(&spec()).expect("a certificate");
         let (first, second) = (new(), new());
@@ -232,6 +232,5 @@ mod tests {
         write_secret(&key, second.key_pem.as_bytes()).expect("a writable directory");
         finish_write(&cert, &key).expect("a writable directory");
         assert_eq!(std::fs::read_to_string(&cert).expect("the file"), second.cert_pem);
-        std::fs::remove_dir_all(&dir).expect("the directory");
     }
 }

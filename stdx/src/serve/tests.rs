@@ -23,13 +23,11 @@ async fn one_port_serves_tls_and_plain_text() {
     let (cn, dns_names) = ("server".to_owned(), vec!["localhost".to_owned()]);
     let spec = CertSpec { cn, dns_names, server: true, ..CertSpec::default() };
     let issued = authority.issue(&spec).unwrap();
-    let dir = std::env::temp_dir().join(format!("trireme-serve-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).unwrap();
-    let (cert, key) = (dir.join("server.crt"), dir.join("server.key"));
+    let dir = tempfile::tempdir().unwrap();
+    let (cert, key) = (dir.path().join("server.crt"), dir.path().join("server.key"));
     std::fs::write(&cert, &issued.cert_pem).unwrap();
     std::fs::write(&key, &issued.key_pem).unwrap();
     let tls = ServerTls { cert, key, ..ServerTls::default() }.load().unwrap();
-    std::fs::remove_dir_all(&dir).unwrap();
     let client = client_from_pem(authority.cert_pem().as_bytes(), None, &["http/1.1"]).unwrap();
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -6,29 +6,19 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, IsCa, Issuer,
     KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
 };
-use std::sync::atomic::{AtomicU64, Ordering};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Temporary directory with a server's files.
 struct Files {
-    dir: PathBuf,
+    dir: TempDir,
     authority: Authority,
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.dir).ok();
-    }
 }
 
 impl Files {
     fn new(authority: Authority) -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-tls-{}-{number}", std::process::id());
-        let files = Self { dir: std::env::temp_dir().join(name), authority };
-        std::fs::create_dir_all(&files.dir).unwrap();
+        let files = Self { dir: tempfile::tempdir().unwrap(), authority };
         let server = files.issue("server");
         files.write("server.crt", &server.cert_pem);
         files.write("server.key", &server.key_pem);
@@ -37,7 +27,7 @@ impl Files {
     }
 
     fn write(&self, name: &str, text: &str) -> PathBuf {
-        let path = self.dir.join(name);
+        let path = self.dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path
     }
@@ -50,9 +40,9 @@ impl Files {
 
     fn server(&self) -> ServerTls {
         ServerTls {
-            cert: self.dir.join("server.crt"),
-            key: self.dir.join("server.key"),
-            client_ca: Some(self.dir.join("ca.crt")),
+            cert: self.dir.path().join("server.crt"),
+            key: self.dir.path().join("server.key"),
+            client_ca: Some(self.dir.path().join("ca.crt")),
             client_auth: ClientAuth::Required,
             alpn: vec!["h2"],
         }
@@ -67,7 +57,8 @@ impl Files {
     async fn handshake(&self, server: Arc<ServerConfig>, client: &Issued) -> bool {
         let acceptor = TlsAcceptor::from(server);
         let identity = Some((client.cert_pem.as_bytes(), client.key_pem.as_bytes()));
-        let client = client_from_pem(&read(&self.dir.join("ca.crt")).unwrap(), identity, &["h2"]);
+        let client =
+            client_from_pem(&read(&self.dir.path().join("ca.crt")).unwrap(), identity, &["h2"]);
         let connector = TlsConnector::from(client.unwrap());
         let (near, far) = tokio::io::duplex(1 << 16);
         let accepting = tokio::spawn(async move {

@@ -63,14 +63,12 @@ pub(crate) async fn run() -> Result<()> {
     if theirs.is_none() {
         println!("no etcd to compare with: run shared/oracles/build.sh etcd");
     }
-    let root = std::env::temp_dir().join(format!("trireme-busy-{}", std::process::id()));
     for load in [Load::Processors, Load::Disk] {
         print("three masters", load, &masters(load).await?);
         for rival in std::iter::once(&ours).chain(&theirs) {
-            std::fs::create_dir_all(&root)?;
-            let outcome = members(rival, load, &root).await;
-            std::fs::remove_dir_all(&root)?;
-            print(&format!("three members of {}", rival.name), load, &outcome?);
+            let root = tempfile::TempDir::with_prefix("trireme-busy-")?;
+            let outcome = members(rival, load, root.path()).await?;
+            print(&format!("three members of {}", rival.name), load, &outcome);
         }
     }
     Ok(())

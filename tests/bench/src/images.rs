@@ -24,10 +24,8 @@ const NAME: &str = "bench/image";
 
 /// Runs the benchmark and prints its figures.
 pub(crate) async fn run() -> Result<()> {
-    let dir = std::env::temp_dir().join(format!("trireme-bench-images-{}", std::process::id()));
-    let measured = measure(&dir).await;
-    let _ = std::fs::remove_dir_all(&dir);
-    measured
+    let dir = tempfile::TempDir::with_prefix("trireme-bench-images-")?;
+    measure(dir.path()).await
 }
 
 async fn measure(dir: &Path) -> Result<()> {

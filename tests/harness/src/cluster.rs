@@ -9,15 +9,13 @@ use std::io::Write as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::Kubectl;
 use crate::POLL_INTERVAL;
 
-/// Number in the name of the next data directory of this process.
-static NEXT: AtomicU32 = AtomicU32::new(0);
 /// Held by the running cluster: tests run in parallel, but a machine has processors for one cluster at a time.
 static RUNNING: Mutex<()> = Mutex::const_new(());
 /// Time for `trireme dev` to stop after `SIGTERM`.
@@ -51,7 +49,8 @@ impl Options {
 
 /// A running cluster. Dropping it stops it, too; [`stop`](Self::stop) also checks that it stops cleanly.
 pub struct Cluster {
-    dir: PathBuf,
+    /// Kept after a panic.
+    dir: TempDir,
     options: Options,
     dev: Option<Child>,
     /// Line in which `dev` reports its start time: `ready in 1.2 s (API 0.8 s): …`.
@@ -76,10 +75,7 @@ impl Cluster {
     /// to stop, so a test must not hold two of them.
     pub async fn start(options: Options) -> Result<Self> {
         let running = RUNNING.lock().await;
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-suite-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        let _ = std::fs::remove_dir_all(&dir);
+        let dir = TempDir::with_prefix("trireme-suite-")?;
         let ready_line = String::new();
         let mut cluster = Self { dir, options, dev: None, ready_line, _running: running };
         cluster.boot().await?;
@@ -93,7 +89,7 @@ impl Cluster {
             .arg(format!("--masters={}", self.options.masters))
             .arg(format!("--nodes={}", self.options.nodes))
             .arg(format!("--runtime={}", self.options.runtime))
-            .arg(format!("--data-dir={}", self.dir.display()))
+            .arg(format!("--data-dir={}", self.dir().display()))
             // Pods must not query the DNS servers of this machine.
             .arg("--node-flag=--resolv-conf=/dev/null")
             .args(&self.options.flags)
@@ -127,29 +123,29 @@ impl Cluster {
 
     /// Data directory.
     pub fn dir(&self) -> &Path {
-        &self.dir
+        self.dir.path()
     }
 
     /// kubectl with all masters in its kubeconfig.
     pub fn kubectl(&self) -> Kubectl {
-        Kubectl::new(self.dir.join("kubeconfig"))
+        Kubectl::new(self.dir().join("kubeconfig"))
     }
 
     /// Client that fails over between all masters.
     pub fn client(&self) -> Result<Client> {
-        Ok(Client::from_kubeconfig(self.dir.join("kubeconfig"))?)
+        Ok(Client::from_kubeconfig(self.dir().join("kubeconfig"))?)
     }
 
     /// Client of the cluster's load-balanced address alone.
     pub fn client_of_front(&self) -> Result<Client> {
-        let mut config = client::kubeconfig::load(&self.dir.join("kubeconfig"))?;
+        let mut config = client::kubeconfig::load(&self.dir().join("kubeconfig"))?;
         config.servers.truncate(1);
         Ok(Client::remote(config)?)
     }
 
     /// URL of a master's API server.
     pub fn url_of(&self, master: &str) -> Result<String> {
-        let note: Value = serde_json::from_slice(&std::fs::read(self.dir.join("cluster.json"))?)?;
+        let note: Value = serde_json::from_slice(&std::fs::read(self.dir().join("cluster.json"))?)?;
         let hosts = note["hosts"].as_array().context("no hosts")?;
         let host = hosts.iter().find(|host| host["name"] == master);
         let host = host.with_context(|| format!("no host {master}"))?;
@@ -159,7 +155,7 @@ impl Cluster {
 
     /// Address of this machine on the cluster's bridge.
     pub fn gateway(&self) -> Result<std::net::IpAddr> {
-        let note: Value = serde_json::from_slice(&std::fs::read(self.dir.join("cluster.json"))?)?;
+        let note: Value = serde_json::from_slice(&std::fs::read(self.dir().join("cluster.json"))?)?;
         let subnet = note["subnet"].as_u64().context("no subnet")?;
         Ok(format!("10.199.{subnet}.1").parse()?)
     }
@@ -167,7 +163,7 @@ impl Cluster {
     /// Client of a single master.
     pub fn client_of(&self, master: &str) -> Result<Client> {
         let url = self.url_of(master)?;
-        let mut config = client::kubeconfig::load(&self.dir.join("kubeconfig"))?;
+        let mut config = client::kubeconfig::load(&self.dir().join("kubeconfig"))?;
         config.servers = vec![url.parse().context("the master's address")?];
         Ok(Client::remote(config)?)
     }
@@ -176,7 +172,7 @@ impl Cluster {
     pub async fn trireme(&self, args: &[&str]) -> Result<String> {
         let output = tokio::process::Command::new(binary())
             .args(args)
-            .arg(format!("--data-dir={}", self.dir.display()))
+            .arg(format!("--data-dir={}", self.dir().display()))
             .output()
             .await
             .context("running trireme")?;
@@ -252,7 +248,7 @@ impl Cluster {
     /// Last lines of every host's log, to explain a failure.
     pub fn logs(&self) -> String {
         let mut text = String::new();
-        let Ok(logs) = std::fs::read_dir(self.dir.join("logs")) else { return text };
+        let Ok(logs) = std::fs::read_dir(self.dir().join("logs")) else { return text };
         for log in logs.flatten() {
             let content = std::fs::read_to_string(log.path()).unwrap_or_default();
             let lines: Vec<&str> = content.lines().collect();
@@ -285,8 +281,6 @@ impl Drop for Cluster {
             let _ = dev.kill();
             let _ = dev.wait();
         }
-        if !panicking {
-            let _ = std::fs::remove_dir_all(&self.dir);
-        }
+        self.dir.disable_cleanup(panicking);
     }
 }

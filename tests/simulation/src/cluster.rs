@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
     seed: u64,
     now: u64,
     schedule: Schedule,
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     net: Net,
     members: Vec<Member>,
     endpoints: Endpoints,
@@ -145,7 +145,7 @@ impl Cluster {
                 network: Some(self.net.of(at)),
                 disk: Some(std::sync::Arc::new(disk.clone())),
             },
-            ..store::Config::new(&name(at), self.dir.join(name(at)), listen)
+            ..store::Config::new(&name(at), self.dir.path().join(name(at)), listen)
         };
         self.members.push(Member::new(config, disk, at, self.schedule.rates[at]));
     }
@@ -186,18 +186,14 @@ impl Drop for Cluster {
             self.endpoints.set(at, None);
         }
         self.members.clear();
-        if let Err(error) = std::fs::remove_dir_all(&self.dir) {
-            tracing::debug!(%error, "the scratch directory stays");
-        }
     }
 }
 
 /// Returns a directory for this run: in memory if possible, because the states are in real
 /// RocksDBs.
-fn scratch(seed: u64) -> PathBuf {
-    static NUMBER: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
-    let number = NUMBER.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+fn scratch(seed: u64) -> tempfile::TempDir {
     let memory = PathBuf::from("/dev/shm");
     let base = if memory.is_dir() { memory } else { std::env::temp_dir() };
-    base.join(format!("trireme-simulation-{}-{number}-{seed}", std::process::id()))
+    tempfile::TempDir::with_prefix_in(format!("trireme-simulation-{seed}-"), base)
+        .expect("a temporary directory")
 }

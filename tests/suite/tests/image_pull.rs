@@ -18,15 +18,14 @@ const CAPABILITY: &[u8] = &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0
 
 /// An image store in a temporary directory.
 struct Node {
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     store: Arc<Store>,
 }
 
 impl Node {
-    fn new(name: &str) -> Result<Self> {
-        let dir = format!("trireme-pull-{name}-{:08x}", rand::random::<u32>());
-        let dir = std::env::temp_dir().join(dir);
-        let store = Arc::new(Store::open(&dir.join("images"))?);
+    fn new() -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let store = Arc::new(Store::open(&dir.path().join("images"))?);
         Ok(Self { dir, store })
     }
 
@@ -40,7 +39,7 @@ impl Node {
             password: password.into(),
             ..Credential::default()
         });
-        let hosts = Hosts { dirs: vec![self.dir.join("certs.d")] };
+        let hosts = Hosts { dirs: vec![self.dir.path().join("certs.d")] };
         let keys = vec![runtime::NODE_PODS_ACCESSIBLE.into()];
         let wanted = Pull { image: image.into(), credential, keys, hosts, ..Pull::default() };
         self.store.pull(wanted).await
@@ -51,12 +50,6 @@ impl Node {
         let record = self.store.resolve(image).context("the image is present")?;
         let mut dirs = self.store.lower_dirs(&record).into_iter().map(|dir| dir.join(name));
         dirs.find(|path| path.exists()).with_context(|| format!("no {name} in {image}"))
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -85,9 +78,9 @@ fn small(text: &str) -> Result<Image> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn layers_of_all_compressions_are_unpacked_for_this_platform() -> Result<()> {
-    let node = Node::new("packings")?;
+    let node = Node::new()?;
     let registry =
-        Registry::start(&node.dir.join("registry"), LOOPBACK, &Access::default()).await?;
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
     let attribute: &[(&str, &[u8])] = &[("SCHILY.xattr.security.capability", CAPABILITY)];
     let layers = [
         (tar(&[("plain", b"1", &[]), ("both", b"old", &[])])?, Packing::Plain),
@@ -133,14 +126,14 @@ async fn layers_of_all_compressions_are_unpacked_for_this_platform() -> Result<(
 
 /// Exports an image, imports it into another store and removes it.
 fn export_and_import(node: &Node, name: &str, pulled: &runtime::Image) -> Result<()> {
-    let archive = node.dir.join("app.tar");
+    let archive = node.dir.path().join("app.tar");
     node.store.export(&[name.to_owned()], &archive)?;
-    let other = Node::new("import")?;
+    let other = Node::new()?;
     let imported = other.store.import(&archive)?;
     assert_eq!((&imported[0].id, &imported[0].tags), (&pulled.id, &pulled.tags));
     node.store.remove(name)?;
     for dir in ["layers", "blobs"] {
-        let left = std::fs::read_dir(node.dir.join("images").join(dir))?.count();
+        let left = std::fs::read_dir(node.dir.path().join("images").join(dir))?.count();
         assert_eq!(left, 0, "{dir} are deleted");
     }
     Ok(())
@@ -148,9 +141,9 @@ fn export_and_import(node: &Node, name: &str, pulled: &runtime::Image) -> Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_download_resumes_with_a_range_request() -> Result<()> {
-    let node = Node::new("broken")?;
+    let node = Node::new()?;
     let registry =
-        Registry::start(&node.dir.join("registry"), LOOPBACK, &Access::default()).await?;
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
     // Random bytes can't be compressed.
     let bytes: Vec<u8> = std::iter::repeat_with(rand::random).take(1 << 20).collect();
     let image = Image::new(&json!({}), &[(tar(&[("data", &bytes, &[])])?, Packing::Gzip)])?;
@@ -168,9 +161,9 @@ async fn interrupted_download_resumes_with_a_range_request() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn layer_with_a_wrong_digest_is_rejected() -> Result<()> {
-    let node = Node::new("digest")?;
+    let node = Node::new()?;
     let registry =
-        Registry::start(&node.dir.join("registry"), LOOPBACK, &Access::default()).await?;
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
     let mut bad = small("good")?;
     let layer = bad.blobs.iter_mut().find(|(_, bytes)| bytes.starts_with(&[0x1f, 0x8b]));
     let last = layer.context("a layer")?.1.last_mut().context("bytes")?;
@@ -185,11 +178,11 @@ async fn layer_with_a_wrong_digest_is_rejected() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registry_with_basic_or_token_authentication_needs_credentials() -> Result<()> {
-    let node = Node::new("credentials")?;
+    let node = Node::new()?;
     let user = ("me".to_owned(), "secret".to_owned());
     let access = Access { user: Some(user.clone()), ..Access::default() };
-    let closed = Registry::start(&node.dir.join("closed"), LOOPBACK, &access).await?;
-    let open = Registry::start(&node.dir.join("open"), LOOPBACK, &Access::default()).await?;
+    let closed = Registry::start(&node.dir.path().join("closed"), LOOPBACK, &access).await?;
+    let open = Registry::start(&node.dir.path().join("open"), LOOPBACK, &Access::default()).await?;
     let rules = Rules { upstream: open.address, cut_after: None, token_for: Some(user) };
     let proxy = Proxy::start(rules).await?;
     for registry in [&closed, &open] {
@@ -228,14 +221,14 @@ fn certificates(dir: &Path) -> Result<(PathBuf, PathBuf, PathBuf)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_serves_images_while_the_registry_is_down() -> Result<()> {
-    let node = Node::new("mirrors")?;
-    let (ca, cert, key) = certificates(&node.dir)?;
+    let node = Node::new()?;
+    let (ca, cert, key) = certificates(node.dir.path())?;
     let access = Access { tls: Some((cert, key)), ..Access::default() };
-    let mirror = Registry::start(&node.dir.join("mirror"), LOOPBACK, &access).await?;
+    let mirror = Registry::start(&node.dir.path().join("mirror"), LOOPBACK, &access).await?;
     mirror.put("library/tool", Some("latest"), &small("from the mirror")?)?;
     // The port is free: connections are refused.
     let down = std::net::TcpListener::bind((LOOPBACK, 0))?.local_addr()?;
-    let hosts = node.dir.join("certs.d/docker.io");
+    let hosts = node.dir.path().join("certs.d/docker.io");
     std::fs::create_dir_all(&hosts)?;
     let file = |ca: &str| {
         format!(

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tonic::transport::Channel;
 
@@ -25,15 +26,15 @@ fn json(name: &str) -> Result<Value> {
     Ok(serde_json::from_slice(&std::fs::read(file(name))?)?)
 }
 
-/// Unpacks a data directory and returns its path.
-fn unpack(name: &str) -> Result<PathBuf> {
-    let dir = format!("trireme-suite-released-{name}-{}", std::process::id());
-    let dir = std::env::temp_dir().join(dir);
+/// Unpacks a data directory into a temporary one, and returns both. The temporary one stays unless it is closed: after a
+/// failure it has the log, and may contain mounts.
+fn unpack(name: &str) -> Result<(TempDir, PathBuf)> {
+    let mut root = TempDir::with_prefix(format!("trireme-suite-released-{name}-"))?;
+    root.disable_cleanup(true);
     let archive = zstd::Decoder::new(std::fs::File::open(file(&format!("{name}.tar.zst")))?)?;
-    tar::Archive::new(archive).unpack(&dir)?;
-    let found = std::fs::read_dir(&dir)?.flatten().map(|entry| entry.path());
-    let mut found = found.filter(|path| path.to_string_lossy().contains(name) || name == "dev");
-    found.next().context("the archive holds a directory")
+    tar::Archive::new(archive).unpack(&root)?;
+    let dir = std::fs::read_dir(&root)?.next().context("the archive holds a directory")??;
+    Ok((root, dir.path()))
 }
 
 /// Starts trireme; it is killed when the handle is dropped.
@@ -62,7 +63,7 @@ async fn released_commands_and_flags_still_exist() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_opens_data_of_a_released_version() -> Result<()> {
-    let dir = unpack("store")?;
+    let (root, dir) = unpack("store")?;
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let url = format!("http://127.0.0.1:{port}");
     let args = [
@@ -101,7 +102,7 @@ async fn store_opens_data_of_a_released_version() -> Result<()> {
         .collect();
     assert_eq!(found, expected);
     store.kill().await?;
-    Ok(std::fs::remove_dir_all(dir.parent().context("a parent")?)?)
+    Ok(root.close()?)
 }
 
 /// Whether a value still has everything of a released one. Objects of the system may have gained fields.
@@ -116,7 +117,7 @@ fn contains(now: &Value, released: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn masters_keep_all_objects_of_a_released_version() -> Result<()> {
-    let dir = unpack("dev")?;
+    let (root, dir) = unpack("dev")?;
     let args = ["dev", "--masters=3", "--nodes=2", "--api-port=0"].map(str::to_owned);
     let args = [&args[..], &[format!("--data-dir={}", dir.display())]].concat();
     let log = dir.with_extension("log");
@@ -153,5 +154,5 @@ async fn masters_keep_all_objects_of_a_released_version() -> Result<()> {
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM)?;
     let ended = dev.wait().await?;
     ensure!(ended.success(), "{}", std::fs::read_to_string(&log)?);
-    Ok(std::fs::remove_dir_all(dir.parent().context("a parent")?)?)
+    Ok(root.close()?)
 }

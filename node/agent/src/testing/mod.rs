@@ -3,26 +3,27 @@
 pub(crate) mod api;
 pub(crate) mod pod;
 
-use std::path::{Path, PathBuf};
+use crate::volume::mount;
+use std::path::Path;
+use tempfile::TempDir;
 
-/// A temporary directory that is removed when this is dropped.
-pub(crate) struct Dir(PathBuf);
+/// A temporary directory. Dropping it unmounts everything below it and removes it.
+pub(crate) struct Dir(TempDir);
 
 impl Dir {
     pub(crate) fn new(name: &str) -> Self {
-        let unique = uuid::Uuid::new_v4().simple().to_string();
-        let dir = std::env::temp_dir().join(format!("trireme-agent-{name}-{unique}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+        Self(TempDir::with_prefix(format!("trireme-agent-{name}-")).unwrap())
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
+        self.0.path()
     }
 }
 
 impl Drop for Dir {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
+        // An agent's mounts outlive it. A removal would delete the files of those that stay.
+        let has_mounts = mount::unmount_below(self.path()).is_err();
+        self.0.disable_cleanup(has_mounts);
     }
 }

@@ -210,14 +210,13 @@ fn pressure(text: &str) -> Option<Pressure> {
 mod tests {
     use super::*;
     use std::fs;
-    use std::path::{Path, PathBuf};
+    use tempfile::TempDir;
 
     /// Writes files below a new directory.
-    fn tree(files: &[(&str, &str)]) -> PathBuf {
-        let name = format!("trireme-usage-{:08x}", rand::random::<u32>());
-        let root = std::env::temp_dir().join(name);
+    fn tree(files: &[(&str, &str)]) -> TempDir {
+        let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
-            let path = root.join(path);
+            let path = root.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
@@ -238,7 +237,7 @@ mod tests {
             ("pod/cgroup.procs", "12\n13\n"),
             ("memory.stat", "anon 6000\nfile 4000\ninactive_file 3000\n"),
         ]);
-        let v2 = Hierarchy::V2(root.clone());
+        let v2 = Hierarchy::V2(root.path().to_owned());
         let stats = v2.stats("/pod");
         assert_eq!((stats.cpu.total, stats.cpu.user, stats.cpu.throttled_periods), (5000, 3000, 7));
         let some = Stall { total: 42, avg10: 1.5, ..Stall::default() };
@@ -259,7 +258,6 @@ mod tests {
         assert_eq!((stats.processes, stats.threads), (2, 3));
         let machine = v2.stats("/").memory;
         assert_eq!((machine.usage, machine.working_set), (10_000, 7000), "without memory.current");
-        fs::remove_dir_all(root).unwrap();
     }
 
     #[test]
@@ -277,7 +275,7 @@ mod tests {
         ]);
         let mount = |dir: &str, names: &[&str]| {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
-            (Path::new(&root).join(dir), names)
+            (root.path().join(dir), names)
         };
         let v1 = Hierarchy::V1(vec![
             mount("cpu", &["cpu", "cpuacct"]),
@@ -295,6 +293,5 @@ mod tests {
             ..DeviceIo::default()
         };
         assert_eq!(stats.io.devices, [io]);
-        fs::remove_dir_all(root).unwrap();
     }
 }

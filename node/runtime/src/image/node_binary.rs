@@ -227,12 +227,11 @@ mod tests {
 
     #[test]
     fn an_upgraded_binary_gets_a_new_image_and_the_old_one_stays_while_containers_use_it() {
-        let dir = std::env::temp_dir().join(format!("trireme-binary-image-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        let store = Store::open(&dir.join("images")).unwrap();
-        let program = dir.join("program");
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&dir.path().join("images")).unwrap();
+        let program = dir.path().join("program");
         let install = |text: &str| {
-            let upgrade = dir.join("program.new");
+            let upgrade = dir.path().join("program.new");
             fs::write(&upgrade, format!("#!/bin/sh\necho {text}\n")).unwrap();
             fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
             fs::rename(&upgrade, &program).unwrap();
@@ -262,6 +261,5 @@ mod tests {
         install("third");
         store.create_binary_image(&program, &none).unwrap();
         assert_eq!(store.list().len(), 1, "images of earlier builds are deleted");
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

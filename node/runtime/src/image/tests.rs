@@ -4,13 +4,6 @@ use super::*;
 use std::io::Cursor;
 use tar::{Builder, EntryType, Header};
 
-fn test_dir(name: &str) -> PathBuf {
-    let dir =
-        std::env::temp_dir().join(format!("trireme-image-{name}-{:08x}", rand::random::<u32>()));
-    fs::create_dir_all(&dir).unwrap();
-    dir
-}
-
 fn is_root() -> bool {
     nix::unistd::geteuid().is_root()
 }
@@ -92,8 +85,8 @@ fn layers_stack_with_whiteouts_and_opaque_directories() {
     if !is_root() {
         return;
     }
-    let dir = test_dir("stack");
-    let store = Store::open(&dir.join("store")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
     let lower = tar_of(&[
         Item::Dir("etc/", 0o755),
         Item::File("etc/a", "a"),
@@ -108,7 +101,7 @@ fn layers_stack_with_whiteouts_and_opaque_directories() {
         Item::File("opt/new", "new"),
         Item::Symlink("link", "/etc/a"),
     ]);
-    let archive = dir.join("app.tar");
+    let archive = dir.path().join("app.tar");
     docker_archive(&archive, "app:1", &[lower, upper], None);
     let images = store.import(&archive).unwrap();
     assert_eq!(images[0].tags, ["docker.io/library/app:1"]);
@@ -125,11 +118,10 @@ fn layers_stack_with_whiteouts_and_opaque_directories() {
     assert_eq!(hidden.mode() & 0o777, 0);
     assert_eq!(fs::metadata(top.join("opt")).unwrap().mode() & 0o7777, 0o750);
     assert_eq!(fs::read_link(top.join("link")).unwrap(), Path::new("/etc/a"));
-    assert_eq!(Store::open(&dir.join("store")).unwrap().list(), store.list());
+    assert_eq!(Store::open(&dir.path().join("store")).unwrap().list(), store.list());
     store.remove("app:1").unwrap();
     assert!(store.list().is_empty());
-    assert_eq!(fs::read_dir(dir.join("store/layers")).unwrap().count(), 0);
-    fs::remove_dir_all(dir).unwrap();
+    assert_eq!(fs::read_dir(dir.path().join("store/layers")).unwrap().count(), 0);
 }
 
 #[test]
@@ -137,20 +129,19 @@ fn archive_entries_cannot_create_files_outside_the_layer() {
     if !is_root() {
         return;
     }
-    let dir = test_dir("escape");
-    let store = Store::open(&dir.join("store")).unwrap();
-    let archive = dir.join("bad.tar");
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
+    let archive = dir.path().join("bad.tar");
     docker_archive(&archive, "bad:1", &[tar_of(&[Item::File("../../evil", "x")])], None);
     let error = store.import(&archive).unwrap_err().to_string();
     assert!(error.contains("leaves the image"), "{error}");
-    let outside = dir.join("outside");
+    let outside = dir.path().join("outside");
     fs::create_dir(&outside).unwrap();
     let target = outside.to_string_lossy().into_owned();
     let layer = tar_of(&[Item::Symlink("way", &target), Item::File("way/evil", "x")]);
     docker_archive(&archive, "bad:2", &[layer], None);
     let _ = store.import(&archive);
     assert_eq!(fs::read_dir(&outside).unwrap().count(), 0, "a symbolic link led outside");
-    fs::remove_dir_all(dir).unwrap();
 }
 
 #[test]
@@ -158,9 +149,9 @@ fn invalid_archives_are_rejected_with_a_reason_and_leave_no_files() {
     if !is_root() {
         return;
     }
-    let dir = test_dir("broken");
-    let store = Store::open(&dir.join("store")).unwrap();
-    let archive = dir.join("bad.tar");
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
+    let archive = dir.path().join("bad.tar");
     let rejects_with = |part: &str| {
         let error = store.import(&archive).unwrap_err().to_string();
         assert!(error.contains(part) && error.contains("bad.tar"), "{error}");
@@ -175,8 +166,7 @@ fn invalid_archives_are_rejected_with_a_reason_and_leave_no_files() {
     fs::write(&archive, tar_of(&[Item::File("manifest.json", "[{")])).unwrap();
     rejects_with("manifest.json is not valid");
     assert!(store.list().is_empty());
-    assert_eq!(fs::read_dir(dir.join("store/layers")).unwrap().count(), 0);
-    fs::remove_dir_all(dir).unwrap();
+    assert_eq!(fs::read_dir(dir.path().join("store/layers")).unwrap().count(), 0);
 }
 
 #[test]
@@ -185,10 +175,10 @@ fn the_demo_image_is_built_from_a_static_busybox() {
     if !is_root() || !busybox.exists() {
         return;
     }
-    let dir = test_dir("demo");
-    let archive = dir.join("demo.tar");
+    let dir = tempfile::tempdir().unwrap();
+    let archive = dir.path().join("demo.tar");
     build_busybox(busybox, &archive).unwrap();
-    let store = Store::open(&dir.join("store")).unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
     store.import(&archive).unwrap();
     store.import(&archive).unwrap();
     assert_eq!(store.list().len(), 1);
@@ -196,7 +186,6 @@ fn the_demo_image_is_built_from_a_static_busybox() {
     let layer = &store.lower_dirs(&record)[0];
     assert_eq!(fs::read_link(layer.join("bin/sh")).unwrap(), Path::new("busybox"));
     assert!(build_busybox(Path::new("/etc/passwd"), &archive).is_err());
-    fs::remove_dir_all(dir).unwrap();
 }
 
 /// Writes an OCI layout of one image into a directory.
@@ -225,11 +214,11 @@ fn an_oci_layout_is_imported_from_a_directory_and_from_an_archive() {
     if !is_root() {
         return;
     }
-    let dir = test_dir("oci");
-    let layout = dir.join("layout");
+    let dir = tempfile::tempdir().unwrap();
+    let layout = dir.path().join("layout");
     let layer = tar_of(&[Item::File("hello", "world")]);
     oci_layout(&layout, "1.0", &layer);
-    let store = Store::open(&dir.join("store")).unwrap();
+    let store = Store::open(&dir.path().join("store")).unwrap();
     let plain = store.import(&layout).unwrap();
     assert!(plain[0].tags.is_empty(), "a tag without a repository is not a name");
     let named = store.import_named(&layout, Some("example.org/app")).unwrap();
@@ -240,25 +229,24 @@ fn an_oci_layout_is_imported_from_a_directory_and_from_an_archive() {
     let file = store.lower_dirs(&record)[0].join("hello");
     assert_eq!(fs::read_to_string(file).unwrap(), "world");
 
-    let archive = dir.join("layout.tar");
+    let archive = dir.path().join("layout.tar");
     let mut tar = Builder::new(fs::File::create(&archive).unwrap());
     tar.append_dir_all(".", &layout).unwrap();
     tar.finish().unwrap();
-    let other = Store::open(&dir.join("other")).unwrap();
+    let other = Store::open(&dir.path().join("other")).unwrap();
     assert_eq!(other.import(&archive).unwrap()[0].id, named[0].id);
 
     // A blob with a wrong digest, and a truncated archive.
     let blob = layout.join("blobs/sha256").join(digest(&layer).trim_start_matches("sha256:"));
     fs::write(&blob, tar_of(&[Item::File("hello", "w0rld")])).unwrap();
-    let third = Store::open(&dir.join("third")).unwrap();
+    let third = Store::open(&dir.path().join("third")).unwrap();
     let error = third.import(&layout).unwrap_err().to_string();
     assert!(error.contains("the archive is damaged"), "{error}");
     let bytes = fs::read(&archive).unwrap();
     fs::write(&archive, &bytes[..bytes.len() / 2]).unwrap();
     assert!(third.import(&archive).is_err());
     assert!(third.list().is_empty());
-    assert_eq!(fs::read_dir(dir.join("third/layers")).unwrap().count(), 0);
-    fs::remove_dir_all(dir).unwrap();
+    assert_eq!(fs::read_dir(dir.path().join("third/layers")).unwrap().count(), 0);
 }
 
 #[test]
@@ -266,10 +254,10 @@ fn images_imported_by_another_process_are_listed_immediately() {
     if !is_root() {
         return;
     }
-    let dir = test_dir("two");
-    let root = dir.join("store");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("store");
     let (agent, command) = (Store::open(&root).unwrap(), Store::open(&root).unwrap());
-    let archive = dir.join("image.tar");
+    let archive = dir.path().join("image.tar");
     for (number, store) in [(1, &command), (2, &agent), (3, &command)] {
         let layer = tar_of(&[Item::File("number", &number.to_string())]);
         docker_archive(&archive, &format!("example.org/image:{number}"), &[layer], None);
@@ -287,5 +275,4 @@ fn images_imported_by_another_process_are_listed_immediately() {
     drop(lock);
     drop(Store::open(&root).unwrap());
     assert!(!root.join(".import-1").exists());
-    fs::remove_dir_all(dir).unwrap();
 }

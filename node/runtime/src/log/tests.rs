@@ -2,13 +2,14 @@
 
 use super::*;
 use bytes::Bytes;
+use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-fn log_file(name: &str) -> PathBuf {
-    let dir =
-        std::env::temp_dir().join(format!("trireme-log-{name}-{:08x}", rand::random::<u32>()));
-    fs::create_dir_all(&dir).unwrap();
-    dir.join("0.log")
+/// Path of a log in a new directory.
+fn log_file() -> (TempDir, PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("0.log");
+    (dir, path)
 }
 
 async fn read(path: &Path, query: Query) -> String {
@@ -23,7 +24,7 @@ async fn read(path: &Path, query: Query) -> String {
 
 #[tokio::test]
 async fn output_is_read_back_as_written_regardless_of_chunks() {
-    let path = log_file("cut");
+    let (_dir, path) = log_file();
     let mut writer = Writer::open(&path, 1 << 20, 5).unwrap();
     writer.write(Stream::Stdout, b"one\ntw").unwrap();
     writer.write(Stream::Stderr, b"err\n").unwrap();
@@ -32,70 +33,64 @@ async fn output_is_read_back_as_written_regardless_of_chunks() {
     assert_eq!(read(&path, Query::default()).await, "one\nerr\ntwo\nno newline");
     let stderr = Query { stream: Some("stderr"), ..Query::default() };
     assert_eq!(read(&path, stderr).await, "err\n");
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 #[tokio::test]
 async fn a_long_line_is_split_into_records_and_joined_when_read() {
-    let path = log_file("long");
+    let (_dir, path) = log_file();
     let mut writer = Writer::open(&path, 1 << 20, 5).unwrap();
     let line = "x".repeat(3 * MAX_RECORD_BYTES + 5);
     writer.write(Stream::Stdout, format!("{line}\n").as_bytes()).unwrap();
     assert_eq!(fs::read_to_string(&path).unwrap().lines().count(), 4);
     assert_eq!(read(&path, Query::default()).await, format!("{line}\n"));
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 /// A log with nine lines, one per second from 00:00:00 on.
-fn nine_lines(name: &str) -> PathBuf {
-    let path = log_file(name);
+fn nine_lines() -> (TempDir, PathBuf) {
+    let (dir, path) = log_file();
     let records: String =
         (0..9).map(|n| format!("2026-01-01T00:00:0{n}.000000000Z stdout F line {n}\n")).collect();
     fs::write(&path, records).unwrap();
-    path
+    (dir, path)
 }
 
 #[tokio::test]
 async fn tail_selects_the_last_lines() {
-    let path = nine_lines("tail");
+    let (_dir, path) = nine_lines();
     let tail = |lines| Query { tail: Some(lines), ..Query::default() };
     assert_eq!(read(&path, tail(2)).await, "line 7\nline 8\n");
     assert_eq!(read(&path, tail(0)).await, "");
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 #[tokio::test]
 async fn since_omits_earlier_lines() {
-    let path = nine_lines("since");
+    let (_dir, path) = nine_lines();
     let since = Some("2026-01-01T00:00:08Z".parse().unwrap());
     let query = Query { since, timestamps: true, ..Query::default() };
     assert_eq!(read(&path, query).await, "2026-01-01T00:00:08.000000000Z line 8\n");
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 #[tokio::test]
 async fn the_byte_limit_truncates_the_output() {
-    let path = nine_lines("limit");
+    let (_dir, path) = nine_lines();
     let query = Query { limit_bytes: Some(8), ..Query::default() };
     assert_eq!(read(&path, query).await, "line 0\nl");
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 #[tokio::test]
 async fn a_full_log_is_rotated_and_the_oldest_files_are_deleted() {
-    let path = log_file("rotate");
+    let (_dir, path) = log_file();
     let mut writer = Writer::open(&path, 200, 3).unwrap();
     for number in 0..50 {
         writer.write(Stream::Stdout, format!("line {number}\n").as_bytes()).unwrap();
     }
     assert!(fs::metadata(&path).unwrap().len() <= 200);
     assert_eq!(rotated(&path).len(), 2);
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_continues_across_rotations() {
-    let path = log_file("follow");
+    let (_dir, path) = log_file();
     let mut writer = Writer::open(&path, 200, 100).unwrap();
     writer.write(Stream::Stdout, b"line 0\n").unwrap();
     let (out, mut chunks) = mpsc::channel::<Bytes>(64);
@@ -119,5 +114,4 @@ async fn a_follower_continues_across_rotations() {
     follower.await.unwrap().unwrap();
     let expected: String = (0..50).map(|number| format!("line {number}\n")).collect();
     assert_eq!(String::from_utf8(all).unwrap(), expected);
-    fs::remove_dir_all(path.parent().unwrap()).unwrap();
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::wait::until_some;
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -19,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 struct Node {
     runtime: Arc<dyn Runtime>,
     config: Config,
-    dir: PathBuf,
+    dir: TempDir,
     is_removed: bool,
 }
 
@@ -34,8 +35,8 @@ impl Drop for Node {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map(|runtime| runtime.block_on(cleanup(config)))
         });
-        let _ = thread.join();
-        let _ = std::fs::remove_dir_all(&self.dir);
+        let is_unmounted = matches!(thread.join(), Ok(Ok(Ok(()))));
+        self.dir.disable_cleanup(!is_unmounted);
     }
 }
 
@@ -54,14 +55,15 @@ impl Node {
         }
         assert!(shim.exists(), "{} is missing: cargo build -p runtime --examples", shim.display());
         let node = format!("test-{name}-{:08x}", rand::random::<u32>());
-        let dir = std::env::temp_dir().join(format!("trireme-{node}"));
+        // The name of the node identifies leftover mounts.
+        let dir = TempDir::with_prefix(format!("trireme-{node}-")).unwrap();
         let config = Config {
             shim: vec![shim.to_string_lossy().into_owned()],
-            runtime: runtime(&dir),
-            ..Config::new(&node, &dir)
+            runtime: runtime(dir.path()),
+            ..Config::new(&node, dir.path())
         };
         let runtime = open("oci", config.clone()).ok()?;
-        let archive = dir.join("demo.tar");
+        let archive = dir.path().join("demo.tar");
         build_busybox(busybox, &archive).unwrap();
         runtime.import_image(&archive).await.unwrap();
         Some(Self { runtime, config, dir, is_removed: false })
@@ -83,7 +85,7 @@ impl Node {
             name: "main".into(),
             image: DEMO.into(),
             command: ["sh", "-c", script].map(str::to_owned).to_vec(),
-            log_path: Some(self.dir.join("main.log")),
+            log_path: Some(self.dir.path().join("main.log")),
             ..ContainerConfig::default()
         }
     }
@@ -111,19 +113,21 @@ impl Node {
 
     /// Lines of the log, without timestamps.
     fn log(&self) -> HashSet<String> {
-        let text = std::fs::read_to_string(self.dir.join("main.log")).unwrap_or_default();
+        let text = std::fs::read_to_string(self.dir.path().join("main.log")).unwrap_or_default();
         text.lines().map(|line| line.split_once(' ').unwrap().1.to_owned()).collect()
     }
 
     async fn cleanup(mut self) {
         self.is_removed = true;
+        // The directory stays as long as it may contain mounts.
+        self.dir.disable_cleanup(true);
         cleanup(self.config.clone()).await.unwrap();
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         assert!(!mounts.contains(&self.config.node), "leftover mounts");
         assert!(!self.config.state_dir.exists());
         let tree = cgroup::Hierarchy::detect().unwrap();
         assert!(!tree.exists(&self.config.cgroup_parent), "leftover cgroups");
-        std::fs::remove_dir_all(&self.dir).unwrap();
+        self.dir.disable_cleanup(false);
     }
 }
 
@@ -391,13 +395,13 @@ async fn seccomp_profiles_are_applied() {
     let script = "grep Seccomp: /proc/self/status | tr '\\t' ' '; unshare -U true && echo free";
     let run = async |seccomp: Seccomp, privileged: bool| {
         let mut config = node.shell(script);
-        config.log_path = Some(node.dir.join("calls.log"));
+        config.log_path = Some(node.dir.path().join("calls.log"));
         config.security = SecurityContext { seccomp, privileged, ..SecurityContext::default() };
         let id = node.start(&sandbox, config).await;
         node.exit(&id).await;
         node.runtime.remove_container(&id).await.unwrap();
-        let log = std::fs::read_to_string(node.dir.join("calls.log")).unwrap();
-        std::fs::remove_file(node.dir.join("calls.log")).unwrap();
+        let log = std::fs::read_to_string(node.dir.path().join("calls.log")).unwrap();
+        std::fs::remove_file(node.dir.path().join("calls.log")).unwrap();
         (log.contains("Seccomp: 2"), log.contains("free"))
     };
     assert_eq!(run(Seccomp::RuntimeDefault, false).await, (true, false));
@@ -413,7 +417,8 @@ async fn seccomp_profiles_are_applied() {
 async fn an_image_with_127_layers_can_be_mounted() {
     use crate::image::tests::{Item, docker_archive, tar_of};
     let Some(node) = Node::new("layers").await else { return };
-    let mut demo = tar::Archive::new(std::fs::File::open(node.dir.join("demo.tar")).unwrap());
+    let mut demo =
+        tar::Archive::new(std::fs::File::open(node.dir.path().join("demo.tar")).unwrap());
     let is_layer = |entry: &tar::Entry<'_, _>| entry.path().unwrap().ends_with("layer.tar");
     let mut layer = demo.entries().unwrap().map(Result::unwrap).find(is_layer).unwrap();
     let mut bottom = Vec::new();
@@ -423,7 +428,7 @@ async fn an_image_with_127_layers_can_be_mounted() {
         tar_of(&[Item::File(&name, &text), Item::File("newest", &text)])
     });
     let layers: Vec<Vec<u8>> = std::iter::once(bottom).chain(more).collect();
-    let archive = node.dir.join("many.tar");
+    let archive = node.dir.path().join("many.tar");
     docker_archive(&archive, "example.org/many:1", &layers, None);
     node.runtime.import_image(&archive).await.unwrap();
     let sandbox = node.sandbox().await;

@@ -1,8 +1,6 @@
 //! Sequences of snapshot chunks: nothing may be written outside the directory, and an incomplete
 //! snapshot must be rejected.
 
-use std::{path::PathBuf, sync::LazyLock};
-
 use fuzz::{Outcome, Target};
 use prost::Message as _;
 use proto::peer::{self as pb, snapshot_chunk::Part};
@@ -11,11 +9,6 @@ use crate::snapshot::Receiver;
 
 pub(super) const TARGET: Target =
     Target { name: "snapshot-chunk", seeds, decode, found: &[], rounds: 300 };
-
-/// Parent of the directory that snapshots are written to.
-static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
-    std::env::temp_dir().join(format!("trireme-fuzz-chunks-{}", std::process::id()))
-});
 
 fn data(file: &str, offset: u64, data: &'static str, last: bool) -> Part {
     let crc32c = crc32c::crc32c(data.as_bytes());
@@ -39,7 +32,8 @@ fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn decode(mut input: &[u8]) -> Outcome {
-    let dir = ROOT.join("here");
+    let root = tempfile::tempdir().expect("a directory");
+    let dir = root.path().join("here");
     let mut receiver = Receiver::create(dir.clone()).expect("the directory can be made");
     let outcome = loop {
         let Ok(chunk) = pb::SnapshotChunk::decode_length_delimited(&mut input) else {
@@ -51,8 +45,7 @@ fn decode(mut input: &[u8]) -> Outcome {
             _ => break Outcome::Refused,
         }
     };
-    let around: Vec<_> = std::fs::read_dir(&*ROOT).expect("it is there").flatten().collect();
+    let around: Vec<_> = std::fs::read_dir(&root).expect("a directory").flatten().collect();
     assert!(around.iter().all(|entry| entry.path() == dir), "written outside: {around:?}");
-    std::fs::remove_dir_all(&*ROOT).expect("it is there");
     outcome
 }

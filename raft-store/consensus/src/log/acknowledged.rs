@@ -116,13 +116,7 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> Option<(u64, LogId)> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
-
     use super::*;
-
-    fn path(test: &str) -> PathBuf {
-        std::env::temp_dir().join(format!("trireme-acknowledged-{}-{test}", std::process::id()))
-    }
 
     fn at(index: u64) -> LogId {
         LogId::new_term_index(3, index)
@@ -135,7 +129,8 @@ mod tests {
 
     #[test]
     fn a_torn_slot_leaves_the_position_before_it() {
-        let path = path("torn");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("acknowledged");
         let mut file = Acknowledged::open(&path).unwrap();
         assert_eq!(file.position(), None);
         file.raise(at(5)).unwrap();
@@ -143,28 +138,27 @@ mod tests {
         assert_eq!(Acknowledged::open(&path).unwrap().position(), Some(at(9)));
         tear(&file);
         assert_eq!(Acknowledged::open(&path).unwrap().position(), Some(at(5)));
-        std::fs::remove_file(path).unwrap();
     }
 
     #[test]
     fn a_lowered_position_survives_a_torn_slot() {
-        let path = path("lowered");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("acknowledged");
         let mut file = Acknowledged::open(&path).unwrap();
         file.raise(at(9)).unwrap();
         file.lower(3).unwrap();
         tear(&file);
         let position = Acknowledged::open(&path).unwrap().position();
         assert_eq!(position.map(|log| log.index), Some(2));
-        std::fs::remove_file(path).unwrap();
     }
 
     #[test]
     fn truncating_the_whole_log_clears_the_position() {
-        let path = path("cleared");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("acknowledged");
         let mut file = Acknowledged::open(&path).unwrap();
         file.raise(at(0)).unwrap();
         file.lower(0).unwrap();
         assert_eq!(Acknowledged::open(&path).unwrap().position(), None);
-        std::fs::remove_file(path).unwrap();
     }
 }

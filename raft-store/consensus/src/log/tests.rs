@@ -6,30 +6,25 @@ use std::{
     io::Write,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
 };
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use tempfile::TempDir;
 
 use super::*;
 use crate::types::{Command, RaftPayload};
 
 /// Configuration of a member in a directory that is deleted at the end of the test.
-struct Scratch(Config);
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0.data_dir).ok();
-    }
+struct Scratch {
+    config: Config,
+    _dir: TempDir,
 }
 
 impl Scratch {
     fn new() -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("trireme-log-{}-{number}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        Self(Config::new(1, "m1", dir, SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))
+        let dir = tempfile::tempdir().unwrap();
+        let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        Self { config: Config::new(1, "m1", dir.path().to_owned(), listen), _dir: dir }
     }
 
     /// With entries 0 to 9, each synced.
@@ -45,12 +40,12 @@ impl Scratch {
     }
 
     async fn open(&self) -> io::Result<LogStore> {
-        LogStore::open(&self.0).await
+        LogStore::open(&self.config).await
     }
 
     /// RocksDB's write-ahead log, which holds the newest entries.
     fn wal(&self) -> PathBuf {
-        let files = fs::read_dir(self.0.data_dir.join("log")).unwrap();
+        let files = fs::read_dir(self.config.data_dir.join("log")).unwrap();
         let files = files.map(|entry| entry.unwrap().path());
         let is_wal = |path: &PathBuf| path.extension().is_some_and(|end| end == "log");
         let mut wals: Vec<_> =
@@ -161,8 +156,8 @@ async fn truncating_committed_entries_panics() {
 #[tokio::test]
 async fn a_write_on_a_full_disk_waits_for_space() {
     let mut scratch = Scratch::filled().await;
-    scratch.0.faults = Faults::injectable();
-    let (faults, reserve) = (&scratch.0.faults, &scratch.0.reserve);
+    scratch.config.faults = Faults::injectable();
+    let (faults, reserve) = (&scratch.config.faults, &scratch.config.reserve);
     let mut log = scratch.open().await.unwrap();
     faults.fill_disk(true);
     append(&mut log, 10).await;
@@ -201,13 +196,13 @@ impl Drop for SmallDisk {
 #[tokio::test]
 async fn a_log_on_a_full_file_system_continues_in_the_reserve() {
     let mut scratch = Scratch::new();
-    let Some(_disk) = SmallDisk::mount(&scratch.0.data_dir) else {
+    let Some(_disk) = SmallDisk::mount(&scratch.config.data_dir) else {
         writeln!(io::stderr(), "SKIPPED: mounting a tmpfs is not permitted").unwrap();
         return;
     };
     let bytes = 40 << 20;
-    scratch.0.reserve = Reserve::at(scratch.0.data_dir.join("reserve"), bytes);
-    let reserve = &scratch.0.reserve;
+    scratch.config.reserve = Reserve::at(scratch.config.data_dir.join("reserve"), bytes);
+    let reserve = &scratch.config.reserve;
     reserve.fill().unwrap();
     let mut log = scratch.open().await.unwrap();
     let mut next = 0;
@@ -247,14 +242,14 @@ async fn a_closed_log_is_complete_and_releases_the_disk() {
 #[tokio::test]
 async fn a_log_accepts_nothing_after_a_failed_write() {
     let mut scratch = Scratch::filled().await;
-    scratch.0.faults = Faults::injectable();
+    scratch.config.faults = Faults::injectable();
     let mut log = scratch.open().await.unwrap();
-    scratch.0.faults.fail_writes();
+    scratch.config.faults.fail_writes();
     append(&mut log, 10).await;
     let error = log.sync().await.unwrap_err();
     assert!(error.to_string().contains("injected fault"), "{error}");
     assert!(log.save_vote(&Vote::new(9, 9)).await.is_err());
     drop(log);
-    scratch.0.faults = Faults::default();
+    scratch.config.faults = Faults::default();
     assert_eq!(last(&mut scratch.open().await.unwrap()).await, 9);
 }

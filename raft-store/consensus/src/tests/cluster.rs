@@ -18,6 +18,7 @@ use stdx::{
     Shutdown,
     pki::{Authority, CertSpec, write_public, write_secret},
 };
+use tempfile::TempDir;
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
     StateMachine, member_id, start,
 };
 
-pub(crate) use stdx::wait::{WAIT_TIMEOUT, wait_until};
+pub(crate) use stdx::wait::wait_until;
 
 /// State machine that lists all proposals. Its disk has what was flushed.
 #[derive(Default)]
@@ -132,7 +133,7 @@ struct Node {
 }
 
 pub(crate) struct Cluster {
-    dir: PathBuf,
+    dir: TempDir,
     authority: Authority,
     nodes: Vec<Node>,
     keep_entries: u64,
@@ -146,7 +147,6 @@ impl Drop for Cluster {
                 shutdown.trigger();
             }
         }
-        fs::remove_dir_all(&self.dir).ok();
     }
 }
 
@@ -156,11 +156,7 @@ impl Cluster {
     }
 
     pub(crate) async fn with_kept_entries(size: usize, keep_entries: u64) -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-consensus-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        fs::create_dir_all(&dir).unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let authority = Authority::create("test peers").unwrap();
         let writing = Arc::new(AtomicBool::new(true));
         let mut cluster = Self { dir, authority, nodes: Vec::new(), keep_entries, writing };
@@ -177,7 +173,7 @@ impl Cluster {
     pub(crate) fn prepare_member(&mut self) -> usize {
         let at = self.nodes.len();
         let name = format!("m{at}");
-        let dir = self.dir.join(&name);
+        let dir = self.dir.path().join(&name);
         fs::create_dir_all(&dir).unwrap();
         let port = free_port();
         let issued = self.authority.issue(&CertSpec {

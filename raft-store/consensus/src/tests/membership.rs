@@ -1,20 +1,18 @@
 //! Members that are added, promoted and removed.
 
-use std::time::Duration;
+use stdx::wait::until;
 
-use tokio::time::{Instant, sleep};
-
-use super::cluster::{Cluster, WAIT_TIMEOUT, wait_until};
+use super::cluster::{Cluster, wait_until};
 use crate::{Error, Handle, Initial, Member, Role};
 
 /// Promotes a learner once the leader knows that it has caught up.
 async fn promote(handle: &Handle, id: u64) {
-    let end = Instant::now() + WAIT_TIMEOUT;
-    while let Err(error) = handle.promote(id).await {
+    until("the learner is in sync", || async {
+        let Err(error) = handle.promote(id).await else { return true };
         assert!(error.to_string().contains("in sync"), "{error}");
-        assert!(Instant::now() < end, "waited too long until the learner is in sync");
-        sleep(Duration::from_millis(5)).await;
-    }
+        false
+    })
+    .await;
 }
 
 /// Adds a learner that has not started yet.

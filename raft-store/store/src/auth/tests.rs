@@ -360,8 +360,11 @@ fn users_and_roles_are_stored_in_the_encoding_of_etcd() {
     // The name, no password, a role, and empty options.
     assert_eq!(users[0], (b"ann".to_vec(), b"\x0a\x03ann\x1a\x03ann\x22\x00".to_vec()));
     drop(auth);
-    let empty =
-        State::open(&store.fixture.dir.join("other"), 1 << 20, &consensus::Reserve::default())
-            .unwrap();
+    let empty = State::open(
+        &store.fixture.dir.path().join("other"),
+        1 << 20,
+        &consensus::Reserve::default(),
+    )
+    .unwrap();
     assert_eq!((empty.auth.read().is_enabled(), empty.auth.read().revision()), (false, 1));
 }

@@ -26,24 +26,18 @@ const PODS: u64 = 3;
 /// A member's state machine in a temporary directory.
 struct Member {
     machine: Arc<Machine>,
-    dir: std::path::PathBuf,
+    _dir: tempfile::TempDir,
     index: u64,
     random: u64,
 }
 
-impl Drop for Member {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.dir).ok();
-    }
-}
-
 impl Member {
     fn open() -> Self {
-        let dir = std::env::temp_dir().join(format!("trireme-month-{}", std::process::id()));
+        let dir = tempfile::tempdir().unwrap();
         let listen = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let config = Config::new("m", dir.clone(), listen);
+        let config = Config::new("m", dir.path().to_owned(), listen);
         let machine = Machine::open(&config, Tokens::new("", Duration::ZERO).unwrap()).unwrap();
-        Self { machine: Arc::new(machine), dir, index: 0, random: 1 }
+        Self { machine: Arc::new(machine), _dir: dir, index: 0, random: 1 }
     }
 
     fn apply(&mut self, requests: Vec<InternalRaftRequest>) {

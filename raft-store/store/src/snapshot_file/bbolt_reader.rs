@@ -278,12 +278,13 @@ fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
 mod tests {
     use std::fs;
 
+    use tempfile::{NamedTempFile, TempPath};
+
     use super::*;
     use crate::snapshot_file::bbolt_writer::Database;
 
-    fn database(name: &str, fill: impl FnOnce(&mut Database)) -> std::path::PathBuf {
-        let name = format!("trireme-bbolt-{}-{name}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+    fn database(fill: impl FnOnce(&mut Database)) -> TempPath {
+        let path = NamedTempFile::new().unwrap().into_temp_path();
         let mut database = Database::create(&path).unwrap();
         fill(&mut database);
         database.finish().unwrap();
@@ -306,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_database_of_several_levels_is_read_back() {
-        let path = database("levels", |database| {
+        let path = database(|database| {
             let mut bucket = database.bucket("a").unwrap();
             for at in 0..20_000u32 {
                 let value = vec![7; if at % 1000 == 0 { 10_000 } else { 20 }];
@@ -319,7 +320,6 @@ mod tests {
             bucket.finish().unwrap();
         });
         let all = read(&path).unwrap();
-        fs::remove_file(path).unwrap();
         assert_eq!(all.len(), 20_001);
         assert_eq!(all[1000], (b"a".to_vec(), b"key 00001000".to_vec(), 10_000));
         assert_eq!(all[20_000], (b"c".to_vec(), b"only".to_vec(), 0));
@@ -327,7 +327,7 @@ mod tests {
 
     #[test]
     fn overlapping_pages_are_rejected() {
-        let path = database("overlap", |database| {
+        let path = database(|database| {
             let mut bucket = database.bucket("key").unwrap();
             for at in 0..2000u32 {
                 bucket.put(&at.to_be_bytes(), b"some value").unwrap();
@@ -346,13 +346,12 @@ mod tests {
         }
         fs::write(&path, &bytes).unwrap();
         let error = read(&path).unwrap_err();
-        fs::remove_file(path).unwrap();
         assert_eq!(error.to_string(), "overlapping database pages");
     }
 
     #[test]
     fn damaged_files_are_rejected_without_a_panic() {
-        let path = database("damage", |database| {
+        let path = database(|database| {
             let mut bucket = database.bucket("key").unwrap();
             for at in 0..500u32 {
                 bucket.put(&at.to_be_bytes(), b"some value").unwrap();
@@ -373,7 +372,6 @@ mod tests {
             fs::write(&path, &whole[..length]).unwrap();
             assert!(read(&path).is_err(), "{length} bytes");
         }
-        fs::remove_file(path).unwrap();
         assert!(refused > 0);
     }
 }

@@ -114,34 +114,34 @@ impl WriteBatchIteratorCf for BatchReader<'_> {
 mod tests {
     use std::{
         fs,
+        future::ready,
         io::{self, Write as _},
-        path::PathBuf,
-        time::{Duration, Instant},
+        time::Duration,
     };
 
     use consensus::Reserve;
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
     use proto::mvccpb::KeyValue;
+    use stdx::wait::{until_some, wait_until};
+    use tempfile::TempDir;
 
     use super::super::{Rev, disk::Disk, schema::KeyKind};
     use prost::Message as _;
 
     /// A tmpfs of 48 MiB.
-    struct SmallDisk(PathBuf);
+    struct SmallDisk(TempDir);
 
     impl SmallDisk {
-        fn new(name: &str) -> Option<Self> {
-            let dir = format!("trireme-held-{}-{name}", std::process::id());
-            let dir = std::env::temp_dir().join(dir);
-            fs::create_dir_all(&dir).unwrap();
+        fn new() -> Option<Self> {
+            let dir = tempfile::tempdir().unwrap();
             let (kind, size) = (Some("tmpfs"), Some("size=48m"));
-            mount(kind, &dir, kind, MsFlags::empty(), size).ok().map(|()| Self(dir))
+            mount(kind, dir.path(), kind, MsFlags::empty(), size).ok().map(|()| Self(dir))
         }
 
         fn fill(&self) {
             let mut bytes = 64 << 20;
             while bytes > 0 {
-                let name = self.0.join(format!("filler-{bytes}"));
+                let name = self.0.path().join(format!("filler-{bytes}"));
                 let Err(_) = fs::write(&name, vec![1; bytes]) else { continue };
                 bytes /= 2;
             }
@@ -158,8 +158,7 @@ mod tests {
 
     impl Drop for SmallDisk {
         fn drop(&mut self) {
-            umount2(&self.0, MntFlags::MNT_DETACH).unwrap();
-            fs::remove_dir_all(&self.0).unwrap();
+            umount2(self.0.path(), MntFlags::MNT_DETACH).unwrap();
         }
     }
 
@@ -217,10 +216,10 @@ mod tests {
         assert_eq!(leases, wanted.iter().map(|main| format!("{main:04}")).collect::<Vec<_>>());
     }
 
-    #[test]
-    fn writes_to_a_full_disk_are_deferred_and_readable() {
-        let Some(small) = SmallDisk::new("goes-on") else { return skipped() };
-        let disk = Disk::open(&small.0.join("state"), &Reserve::default()).unwrap();
+    #[tokio::test]
+    async fn writes_to_a_full_disk_are_deferred_and_readable() {
+        let Some(small) = SmallDisk::new() else { return skipped() };
+        let disk = Disk::open(&small.0.path().join("state"), &Reserve::default()).unwrap();
         let mut last = write_until_full(&small, &disk, |last| check(&disk, last));
         for _ in 0..15 {
             last += 1;
@@ -228,36 +227,29 @@ mod tests {
             check(&disk, last);
         }
         small.clear();
-        let end = Instant::now() + Duration::from_secs(60);
-        while disk.is_deferring() {
-            assert!(Instant::now() < end, "RocksDB goes on");
-            std::thread::park_timeout(Duration::from_millis(50));
+        wait_until("RocksDB accepts the deferred writes", || {
             disk.retry_deferred().unwrap();
             check(&disk, last);
-        }
+            !disk.is_deferring()
+        })
+        .await;
         put(&disk, last + 1, 100);
         disk.flush().unwrap();
         drop(disk);
-        let disk = Disk::open(&small.0.join("state"), &Reserve::default()).unwrap();
+        let disk = Disk::open(&small.0.path().join("state"), &Reserve::default()).unwrap();
         check(&disk, last + 1);
     }
 
-    #[test]
-    fn deferred_writes_fail_after_a_timeout_despite_free_space() {
-        let Some(small) = SmallDisk::new("ends") else { return skipped() };
+    #[tokio::test]
+    async fn deferred_writes_fail_after_a_timeout_despite_free_space() {
+        let Some(small) = SmallDisk::new() else { return skipped() };
         // A reserve of 0 bytes counts a disk without free space as one that has some.
         let short = Duration::from_millis(300);
-        let reserve = Reserve::with_give_up_after(small.0.join("reserve"), 0, short);
-        let disk = Disk::open(&small.0.join("state"), &reserve).unwrap();
+        let reserve = Reserve::with_give_up_after(small.0.path().join("reserve"), 0, short);
+        let disk = Disk::open(&small.0.path().join("state"), &reserve).unwrap();
         write_until_full(&small, &disk, |_| ());
-        let began = Instant::now();
-        let error = loop {
-            assert!(began.elapsed() < Duration::from_secs(60), "it is given up");
-            if let Err(error) = disk.retry_deferred() {
-                break error;
-            }
-            std::thread::park_timeout(Duration::from_millis(20));
-        };
+        let error =
+            until_some("the deferred writes fail", || ready(disk.retry_deferred().err())).await;
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert!(disk.is_deferring());
     }

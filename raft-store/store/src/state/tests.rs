@@ -1,11 +1,5 @@
 //! Requests applied to the state and reads from it, without consensus.
 
-use std::{
-    fs,
-    path::PathBuf,
-    sync::atomic::{AtomicU64, Ordering},
-};
-
 use prost::Message as _;
 use proto::{
     etcdserverpb::{
@@ -18,6 +12,7 @@ use proto::{
     },
     mvccpb::KeyValue,
 };
+use tempfile::TempDir;
 
 use super::{Rev, State, compaction, read, write::Failure, write::Writer};
 use crate::{
@@ -29,24 +24,16 @@ type Batches = Vec<std::sync::Arc<EventBatch>>;
 
 /// A state in a temporary directory.
 pub(crate) struct Fixture {
-    pub(crate) dir: PathBuf,
     pub(crate) state: std::sync::Arc<State>,
-}
-
-impl Drop for Fixture {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.dir).ok();
-    }
+    pub(crate) dir: TempDir,
 }
 
 impl Fixture {
     pub(crate) fn new() -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let dir =
-            std::env::temp_dir().join(format!("trireme-state-{}-{number}", std::process::id()));
-        let state = State::open(&dir, 1 << 20, &consensus::Reserve::default()).unwrap().into();
-        Self { dir, state }
+        let dir = tempfile::tempdir().unwrap();
+        let state =
+            State::open(dir.path(), 1 << 20, &consensus::Reserve::default()).unwrap().into();
+        Self { state, dir }
     }
 
     /// Applies a batch of entries.
@@ -133,7 +120,7 @@ impl Fixture {
         let elsewhere = Self::new();
         self.state = elsewhere.state.clone();
         self.state =
-            State::open(&self.dir, 1 << 20, &consensus::Reserve::default()).unwrap().into();
+            State::open(self.dir.path(), 1 << 20, &consensus::Reserve::default()).unwrap().into();
     }
 }
 

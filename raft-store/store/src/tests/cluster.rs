@@ -4,12 +4,12 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
-    sync::atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
 use proto::etcdserverpb::{AlarmMember, AlarmType, PutRequest, RangeRequest};
 use stdx::Shutdown;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tonic::{Code, transport::Channel};
 
@@ -70,7 +70,7 @@ struct Node {
 
 /// Members of one cluster in this process.
 pub(crate) struct Cluster {
-    dir: PathBuf,
+    dir: TempDir,
     nodes: Vec<Node>,
 }
 
@@ -82,9 +82,9 @@ impl Drop for Cluster {
             }
         }
         // Members that are still stopping could create files in a directory of the old name.
-        let deleted = self.dir.with_extension("deleted");
-        fs::rename(&self.dir, &deleted).ok();
-        fs::remove_dir_all(&deleted).ok();
+        if let Ok(deleted) = tempfile::tempdir() {
+            fs::rename(&self.dir, &deleted).ok();
+        }
     }
 }
 
@@ -127,15 +127,12 @@ impl Cluster {
 
     /// Configures a cluster without starting it.
     pub(super) fn prepared(size: usize, change: impl Fn(&mut Config)) -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-store-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().unwrap();
         let mut configs: Vec<Config> = (0..size)
             .map(|at| {
                 let name = format!("m{at}");
                 let listen = (Ipv4Addr::LOCALHOST, free_port()).into();
-                member_config(&name, dir.join(&name), listen)
+                member_config(&name, dir.path().join(&name), listen)
             })
             .collect();
         let initial: Vec<_> =
@@ -184,7 +181,7 @@ impl Cluster {
         let at = self.nodes.len();
         let name = format!("m{at}");
         let listen = (Ipv4Addr::LOCALHOST, free_port()).into();
-        let mut config = member_config(&name, self.dir.join(&name), listen);
+        let mut config = member_config(&name, self.dir.path().join(&name), listen);
         config.state = Initial::Existing;
         let others = self.nodes.iter().map(|n| (n.config.name.clone(), n.config.peer_urls.clone()));
         config.initial.extend(others);

@@ -9,7 +9,6 @@ use std::{
     net::{Ipv4Addr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use proto::etcdserverpb::{
@@ -19,7 +18,7 @@ use proto::etcdserverpb::{
 use serde_json::Value;
 
 use super::{
-    cluster::{Cluster, hash_kv, keys},
+    cluster::{Cluster, hash_kv, keys, wait_until},
     snapshots::{Scratch, save},
 };
 use crate::snapshot::{Restore, contents, restore};
@@ -73,11 +72,8 @@ impl Etcd {
         Self { process, bin: bin.to_owned(), url, user: Vec::new() }
     }
 
-    fn wait_until_healthy(self) -> Self {
-        let end = Instant::now() + Duration::from_secs(30);
-        while self.run(&["endpoint", "health"]).is_err() {
-            assert!(Instant::now() < end, "etcd is not healthy");
-        }
+    async fn wait_until_healthy(self) -> Self {
+        wait_until("etcd is healthy", || self.run(&["endpoint", "health"]).is_ok()).await;
         self
     }
 
@@ -119,13 +115,13 @@ fn etcdutl(bin: &Path, args: &[&str]) -> String {
 }
 
 fn path(scratch: &Scratch) -> &str {
-    scratch.0.to_str().unwrap()
+    scratch.path.to_str().unwrap()
 }
 
 fn assert_status_is_that_of_etcdutl(bin: &Path, file: &Scratch) {
     let status = etcdutl(bin, &["snapshot", "status", path(file), "-w", "json"]);
     let status: Value = serde_json::from_str(&status).unwrap();
-    assert_eq!(serde_json::to_value(contents(&file.0).unwrap()).unwrap(), status);
+    assert_eq!(serde_json::to_value(contents(&file.path).unwrap()).unwrap(), status);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,7 +158,7 @@ async fn etcd_restores_a_snapshot_of_this_store() {
     let (user, role) = ("root".to_owned(), "root".to_owned());
     auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await.unwrap();
     let file = Scratch::new("ours.db");
-    save(channel, &file.0).await;
+    save(channel, &file.path).await;
     auth.auth_enable(AuthEnableRequest {}).await.unwrap();
 
     assert_status_is_that_of_etcdutl(&bin, &file);
@@ -172,7 +168,7 @@ async fn etcd_restores_a_snapshot_of_this_store() {
     let paths = ["snapshot", "restore", path(&file), "--data-dir", path(&dir)];
     let urls = ["--initial-cluster", &members, "--initial-advertise-peer-urls", &peer];
     etcdutl(&bin, &[&paths[..], &urls].concat());
-    let etcd = Etcd::start(&bin, &dir.0, &peer).wait_until_healthy();
+    let etcd = Etcd::start(&bin, &dir.path, &peer).wait_until_healthy().await;
     let revision = handle.revision();
     for at in [revision, revision - 1, 2500] {
         assert_eq!(etcd.hash(at), u64::from(hash_kv(&handle, at).0), "hash at {at}");
@@ -197,7 +193,7 @@ async fn this_store_restores_a_snapshot_and_a_database_of_etcd() {
         Err(reason) => return println!("SKIPPED: {reason}"),
     };
     let dir = Scratch::new("etcd-source");
-    let mut etcd = Etcd::start(&bin, &dir.0, &free_url()).wait_until_healthy();
+    let mut etcd = Etcd::start(&bin, &dir.path, &free_url()).wait_until_healthy().await;
     for at in 0..150 {
         etcd.ctl(&["put", &format!("key/{:03}", at % 100), &"v".repeat(at * 20)]);
     }
@@ -221,8 +217,8 @@ async fn this_store_restores_a_snapshot_and_a_database_of_etcd() {
     stop.arg(etcd.process.id().to_string());
     run(stop).unwrap();
     etcd.process.wait().unwrap();
-    let database = dir.0.join("member/snap/db");
-    for (source, skip_hash_check) in [(file.0.clone(), false), (database, true)] {
+    let database = dir.path.join("member/snap/db");
+    for (source, skip_hash_check) in [(file.path.clone(), false), (database, true)] {
         let mut cluster = Cluster::prepared(1, |_| {});
         let config = cluster.configs().remove(0);
         let plan = Restore {

@@ -115,7 +115,8 @@ async fn reflection_lists_the_services_for_clients() {
 async fn metrics_and_health_are_served_on_a_unix_socket() {
     let cluster = Cluster::start(1).await;
     let handle = cluster.handle(cluster.leader().await).clone();
-    let path = std::env::temp_dir().join(format!("trireme-store-{}.sock", std::process::id()));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("metrics.sock");
     // A socket file that a crashed process has left.
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     let address = Address::Unix(path.clone());
@@ -145,7 +146,6 @@ async fn metrics_and_health_are_served_on_a_unix_socket() {
     assert_eq!(get("/version").await.0, 404);
     shutdown.trigger();
     server.await.unwrap().unwrap();
-    std::fs::remove_file(path).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,12 +7,12 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
 };
 
 use proto::etcdserverpb::{
     CompactionRequest, RangeRequest, SnapshotRequest, maintenance_client::MaintenanceClient,
 };
+use tempfile::TempDir;
 use tonic::transport::Channel;
 
 use super::cluster::{Cluster, hash_kv, keys, put, put_key, range, wait_until};
@@ -28,25 +28,16 @@ const FIXTURE_REVISION: i64 = 14;
 const FIXTURE_HASH: u32 = 1_621_553_910;
 const FIXTURE_COMPACTED: i64 = 8;
 
-/// A file or directory that is deleted after the test.
-pub(super) struct Scratch(pub(super) PathBuf);
+/// Path for a file or directory that is deleted after the test.
+pub(super) struct Scratch {
+    pub(super) path: PathBuf,
+    _dir: TempDir,
+}
 
 impl Scratch {
     pub(super) fn new(name: &str) -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-snapshots-{}-{number}-{name}", std::process::id());
-        Self(std::env::temp_dir().join(name))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        if self.0.is_dir() {
-            fs::remove_dir_all(&self.0).ok();
-        } else {
-            fs::remove_file(&self.0).ok();
-        }
+        let dir = tempfile::tempdir().unwrap();
+        Self { path: dir.path().join(name), _dir: dir }
     }
 }
 
@@ -211,10 +202,10 @@ async fn a_snapshot_of_this_store_restores_to_the_same_data() {
     let source = source.handle(source.leader().await);
     let file = Scratch::new("saved");
     let cluster = ClusterInfo { status: source.status(), members: source.inner.membership.list() };
-    snapshot_file::write(&source.inner.state(), &cluster, &file.0).unwrap();
-    let status = contents(&file.0).unwrap();
+    snapshot_file::write(&source.inner.state(), &cluster, &file.path).unwrap();
+    let status = contents(&file.path).unwrap();
     assert_eq!((status.revision, status.total_key, &*status.version), (14, 6, "3.7.0"));
-    let path = file.0.clone();
+    let path = file.path.clone();
     let copy = restored(1, move |plan| {
         (plan.file, plan.skip_hash_check) = (path.clone(), true);
     })
@@ -232,18 +223,18 @@ async fn an_impossible_restore_fails_with_the_messages_of_etcdutl() {
     let dir = Scratch::new("dir");
     let whole = fs::read(fixture()).unwrap();
     let error = async |change: &dyn Fn(&mut Restore)| {
-        let mut plan = plan(file.0.clone(), dir.0.clone());
+        let mut plan = plan(file.path.clone(), dir.path.clone());
         change(&mut plan);
         restore(plan).await.unwrap_err().to_string()
     };
-    fs::write(&file.0, &whole[..whole.len() - 32]).unwrap();
+    fs::write(&file.path, &whole[..whole.len() - 32]).unwrap();
     let text = "snapshot missing hash but --skip-hash-check=false";
     assert_eq!(error(&|_| {}).await, text);
     let mut damaged = whole.clone();
     damaged[9000] ^= 1;
-    fs::write(&file.0, &damaged).unwrap();
+    fs::write(&file.path, &damaged).unwrap();
     assert!(error(&|_| {}).await.starts_with("expected sha256 ["));
-    fs::write(&file.0, &whole).unwrap();
+    fs::write(&file.path, &whole).unwrap();
     let text = "couldn't find local name \"x\" in the initial cluster configuration";
     assert_eq!(error(&|plan| plan.name = "x".to_owned()).await, text);
     let text = "--initial-cluster has default=http://127.0.0.1:2380 but missing from \
@@ -251,11 +242,11 @@ async fn an_impossible_restore_fails_with_the_messages_of_etcdutl() {
     assert_eq!(error(&|plan| plan.peer_urls = vec!["http://a:1".to_owned()]).await, text);
     let text = "--mark-compacted required if --revision-bump > 0";
     assert_eq!(error(&|plan| plan.bump_revision = 1).await, text);
-    assert!(!dir.0.exists(), "a failed restore leaves no files");
-    fs::create_dir_all(dir.0.join("x")).unwrap();
-    let text = format!("data-dir \"{}\" not empty or could not be read", dir.0.display());
+    assert!(!dir.path.exists(), "a failed restore leaves no files");
+    fs::create_dir_all(dir.path.join("x")).unwrap();
+    let text = format!("data-dir \"{}\" not empty or could not be read", dir.path.display());
     assert_eq!(error(&|_| {}).await, text);
-    assert!(dir.0.join("x").exists(), "existing files stay");
+    assert!(dir.path.join("x").exists(), "existing files stay");
 }
 
 #[tokio::test(flavor = "multi_thread")]

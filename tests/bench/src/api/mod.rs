@@ -32,10 +32,8 @@ pub(crate) async fn run() -> Result<()> {
     if !programs.join("kube-apiserver").exists() {
         bail!("no kube-apiserver: run shared/oracles/build.sh etcd kube-apiserver");
     }
-    let root = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
-    let measured = compare(&root, &programs).await;
-    std::fs::remove_dir_all(&root)?;
-    let [ours, theirs] = measured?;
+    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
+    let [ours, theirs] = compare(root.path(), &programs).await?;
     println!("{:<52} {:>12} {:>12} {:>7}", "", "trireme", "kube + etcd", "share");
     for ((name, ours, unit), (_, theirs, _)) in ours.all.iter().zip(&theirs.all) {
         println!("{name:<52} {ours:>9.1} {unit} {theirs:>9.1} {unit} {:>7.2}", ours / theirs);

@@ -116,11 +116,8 @@ struct Figures {
 pub(crate) async fn run() -> Result<()> {
     let tools = tools()?;
     for (what, root) in [("disk", std::env::temp_dir()), ("tmpfs", PathBuf::from("/dev/shm"))] {
-        let root = root.join(format!("trireme-bench-{}", std::process::id()));
-        std::fs::create_dir_all(&root)?;
-        let measured = on(&tools, what, &root).await;
-        std::fs::remove_dir_all(&root)?;
-        measured?;
+        let root = tempfile::TempDir::with_prefix_in("trireme-bench-", root)?;
+        on(&tools, what, root.path()).await?;
     }
     Ok(())
 }

@@ -117,18 +117,15 @@ mod tests {
             }
             return Ok(());
         }
-        let dir =
-            std::env::temp_dir().join(format!("trireme-process-faults-{}", std::process::id()));
-        std::fs::create_dir_all(&dir)?;
-        let ill = ProcessFaults::new(&dir, 0).await?;
-        ill.set_pace(-100_000)?;
+        let dir = tempfile::tempdir()?;
+        let faults = ProcessFaults::new(dir.path(), 0).await?;
+        faults.set_pace(-100_000)?;
         let child = tokio::process::Command::new(std::env::current_exe()?)
             .args(["--exact", "faults::process::tests::slow_clock_never_goes_back"])
-            .envs(ill.environment)
+            .envs(faults.environment)
             .env(CHILD, "yes")
             .output()
             .await?;
-        std::fs::remove_dir_all(&dir)?;
         let output = String::from_utf8_lossy(&child.stdout);
         assert!(child.status.success() && output.contains("1 passed"), "{output}");
         Ok(())

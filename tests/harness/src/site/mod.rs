@@ -46,8 +46,8 @@ impl Site {
     /// Creates the network: the router is a namespace with a bridge for each segment.
     pub async fn new() -> Result<Self> {
         let id = std::process::id();
-        let dir = std::env::temp_dir().join(format!("trireme-suite-site-{id}"));
-        std::fs::create_dir_all(&dir)?;
+        // Not removed by `tempfile`, which would descend into mounted file systems.
+        let dir = tempfile::TempDir::with_prefix("trireme-suite-site-")?.keep();
         std::fs::write(dir.join("machine.sh"), SCRIPT)?;
         let site = Self { dir, id };
         let router = site.netns("router");

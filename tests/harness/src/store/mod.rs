@@ -9,8 +9,8 @@ use nix::unistd::Pid;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::faults::disk::Disk;
@@ -27,8 +27,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const KEPT_ENTRIES: u32 = 100;
 /// Prefix of directories that are kept after a failure.
 const KEPT_PREFIX: &str = "trireme-failed-";
-/// Number in the name of this process's next directory.
-static NEXT: AtomicU32 = AtomicU32::new(0);
 
 /// Resources that each member gets for itself.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +63,7 @@ struct Member {
 /// Three members. Dropping them kills their processes; a panic keeps their directory.
 pub struct Members {
     program: Program,
-    dir: PathBuf,
+    dir: TempDir,
     members: Vec<Member>,
     // Dropped after the processes that use them.
     network: Option<Network>,
@@ -90,11 +88,8 @@ impl Members {
     /// Starts a cluster of any store program in a new directory below `root`, and waits for a leader.
     pub async fn of(program: Program, root: &Path, isolation: Isolation) -> Result<Self> {
         faults::remove_leftovers()?;
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let process = std::process::id();
-        let dir = root.join(format!("{PREFIX}{process}-{number}"));
-        let _ = std::fs::remove_dir_all(&dir);
-        std::fs::create_dir_all(&dir)?;
+        // The process ID identifies the leftovers of a killed test.
+        let dir = TempDir::with_prefix_in(format!("{PREFIX}{}-", std::process::id()), root)?;
         let network = if isolation.hosts { Some(Network::new(MEMBERS).await?) } else { None };
         let (disks, process_faults) = (Vec::new(), Vec::new());
         let mut members = Self {
@@ -108,10 +103,10 @@ impl Members {
         };
         for at in 0..MEMBERS {
             if isolation.disks {
-                members.disks.push(Disk::new(&members.dir, at).await?);
+                members.disks.push(Disk::new(members.dir.path(), at).await?);
             }
             if isolation.process_faults {
-                members.process_faults.push(ProcessFaults::new(&members.dir, at).await?);
+                members.process_faults.push(ProcessFaults::new(members.dir.path(), at).await?);
             }
             let (client, peer) = match &members.network {
                 Some(network) => (network.ip(at) + ":2379", network.ip(at) + ":2380"),
@@ -149,13 +144,13 @@ impl Members {
     pub fn data_dir(&self, at: usize) -> PathBuf {
         match self.disks.get(at) {
             Some(disk) => disk.path().join("data"),
-            None => self.dir.join(format!("m{at}")).join("data"),
+            None => self.dir.path().join(format!("m{at}")).join("data"),
         }
     }
 
     /// Starts a member on its existing data.
     pub fn start_member(&mut self, at: usize) -> Result<()> {
-        let home = self.dir.join(format!("m{at}"));
+        let home = self.dir.path().join(format!("m{at}"));
         std::fs::create_dir_all(&home)?;
         let log = std::fs::File::options().create(true).append(true).open(self.log_file(at))?;
         let Member { name, client, peer, joins, .. } = &self.members[at];
@@ -277,7 +272,7 @@ impl Members {
     }
 
     fn log_file(&self, at: usize) -> PathBuf {
-        self.dir.join(format!("m{at}.log"))
+        self.dir.path().join(format!("m{at}.log"))
     }
 
     /// Log of a member.
@@ -316,14 +311,14 @@ impl Drop for Members {
             }
         }
         self.disks.clear();
+        self.dir.disable_cleanup(is_kept);
         if is_kept {
             // Renamed, as leftovers are removed at the next start.
-            let name = self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let kept = self.dir.with_file_name(name.replace(PREFIX, KEPT_PREFIX));
-            let _ = std::fs::rename(&self.dir, &kept);
+            let dir = self.dir.path();
+            let name = dir.file_name().unwrap_or_default().to_string_lossy();
+            let kept = dir.with_file_name(name.replace(PREFIX, KEPT_PREFIX));
+            let _ = std::fs::rename(dir, &kept);
             let _ = writeln!(std::io::stderr(), "kept: {}", kept.display());
-        } else {
-            let _ = std::fs::remove_dir_all(&self.dir);
         }
     }
 }

@@ -40,7 +40,7 @@ async fn a_real_time_signal_can_be_the_stop_signal() {
     let sandbox = node.sandbox().await;
     for name in ["SIGRTMIN+3", "37"] {
         let script = "trap 'exit 7' 37; echo up; while :; do sleep 0.05; done";
-        let log = node.dir.join(format!("{name}.log"));
+        let log = node.dir.path().join(format!("{name}.log"));
         let stop_signal = name.to_owned();
         let config =
             ContainerConfig { stop_signal, log_path: Some(log.clone()), ..node.shell(script) };

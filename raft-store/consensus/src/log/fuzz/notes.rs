@@ -30,14 +30,13 @@ const NAMES: [&str; 3] = ["vote", "committed", "purged"];
 
 /// A log without entries.
 static LOG: LazyLock<Mutex<Records>> = LazyLock::new(|| {
-    let name = format!("trireme-fuzz-notes-{}", std::process::id());
-    let dir = std::env::temp_dir().join(name);
+    let dir = tempfile::tempdir().expect("a directory");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let reserve = crate::Reserve::default();
-    let opening = RocksDisk::open(&dir, &reserve);
+    let opening = RocksDisk::open(dir.path(), &reserve);
     let disk = runtime.expect("a runtime").block_on(opening).expect("a new database opens");
     // Open files outlive their names.
-    std::fs::remove_dir_all(&dir).expect("the directory exists");
+    dir.close().expect("the directory exists");
     Mutex::new(Records::new(Arc::new(disk)))
 });
 

@@ -38,7 +38,6 @@ impl Authority {
 
     /// Writes a server's certificate, key and client CA to a directory.
     fn server(&self, dir: &Path) -> ServerTls {
-        fs::create_dir_all(dir).unwrap();
         let file = |name: &str, content: String| {
             let path = dir.join(name);
             fs::write(&path, content).unwrap();
@@ -69,9 +68,9 @@ impl Authority {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_common_name_of_a_certificate_is_the_user() {
     stdx::tls::install_provider();
-    let dir = std::env::temp_dir().join(format!("trireme-auth-tls-{}", std::process::id()));
+    let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();
-    let tls = authority.server(&dir);
+    let tls = authority.server(dir.path());
     let cluster = Cluster::with(1, |config| {
         fast_hashes(config);
         config.client_tls = Some(tls.clone());
@@ -111,5 +110,4 @@ async fn the_common_name_of_a_certificate_is_the_user() {
     assert_error(result, AuthError::UserEmpty);
     shutdown.trigger();
     serving.await.unwrap().unwrap();
-    fs::remove_dir_all(&dir).ok();
 }

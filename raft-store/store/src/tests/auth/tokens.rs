@@ -106,7 +106,7 @@ async fn a_snapshot_has_users_and_no_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jwt_is_valid_at_every_member_until_users_change() {
-    let secret = std::env::temp_dir().join(format!("trireme-secret-{}", std::process::id()));
+    let secret = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&secret, "any bytes").unwrap();
     let options = format!("jwt,sign-method=HS256,priv-key={},ttl=1h", secret.display());
     let cluster = Cluster::with(3, |config| {
@@ -114,7 +114,7 @@ async fn a_jwt_is_valid_at_every_member_until_users_change() {
         config.auth_token.clone_from(&options);
     })
     .await;
-    std::fs::remove_file(&secret).unwrap();
+    secret.close().unwrap();
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let anonymous = Client::connect(&cluster, leader).await;
     anonymous.enable_auth().await;
@@ -135,8 +135,9 @@ async fn a_jwt_is_valid_at_every_member_until_users_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_invalid_token_options_does_not_start() {
-    let dir = std::env::temp_dir().join(format!("trireme-auth-start-{}", std::process::id()));
-    let mut config = Config::new("m", dir, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let dir = tempfile::tempdir().unwrap();
+    let mut config =
+        Config::new("m", dir.path().to_owned(), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
     config.auth_token = "jwt,sign-method=RS256".to_owned();
     let error = crate::start(config, Shutdown::new()).await.err().unwrap();
     assert_eq!(error.to_string(), "auth: invalid auth options: missing key data");

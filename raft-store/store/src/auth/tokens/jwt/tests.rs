@@ -1,33 +1,24 @@
 //! Keys of every algorithm and encoding that etcd accepts, and tokens that must be rejected.
 
-use std::path::PathBuf;
-
 use p256::pkcs8::{EncodePrivateKey as _, EncodePublicKey as _, LineEnding};
 use rsa::{BigUint, pkcs1::EncodeRsaPrivateKey as _, rand_core::OsRng};
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::*;
 
 /// Files in a temporary directory.
-struct Files(PathBuf);
+struct Files(TempDir);
 
 impl Files {
-    fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("trireme-jwt-{}-{name}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        Self(dir)
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) -> String {
-        let path = self.0.join(name);
+        let path = self.0.path().join(name);
         fs::write(&path, content).unwrap();
         path.to_str().unwrap().to_owned()
-    }
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).ok();
     }
 }
 
@@ -52,7 +43,7 @@ fn verifies_only(jwt: &Jwt) {
 
 #[test]
 fn rsa_keys_sign_and_verify() {
-    let files = Files::new("rsa");
+    let files = Files::new();
     let key = rsa::RsaPrivateKey::new(&mut OsRng, 2048).unwrap();
     let pkcs1 = files.write("1.pem", key.to_pkcs1_pem(LineEnding::LF).unwrap());
     let pkcs8 = files.write("8.pem", key.to_pkcs8_pem(LineEnding::LF).unwrap());
@@ -75,7 +66,7 @@ fn rsa_keys_sign_and_verify() {
 
 #[test]
 fn an_rsa_key_with_primes_of_unequal_length_is_rejected() {
-    let files = Files::new("unequal");
+    let files = Files::new();
     let prime = |power: usize| (BigUint::from(1_u8) << power) - BigUint::from(1_u8);
     let key = rsa::RsaPrivateKey::from_p_q(prime(521), prime(607), BigUint::from(65_537_u32));
     let key = files.write("key.pem", key.unwrap().to_pkcs1_pem(LineEnding::LF).unwrap());
@@ -85,7 +76,7 @@ fn an_rsa_key_with_primes_of_unequal_length_is_rejected() {
 
 #[test]
 fn elliptic_curve_keys_sign_and_verify() {
-    let files = Files::new("ec");
+    let files = Files::new();
     let key = p256::SecretKey::random(&mut OsRng);
     let sec1 = files.write("1.pem", key.to_sec1_pem(LineEnding::LF).unwrap());
     let pkcs8 = files.write("8.pem", key.to_pkcs8_pem(LineEnding::LF).unwrap());
@@ -122,7 +113,7 @@ fn elliptic_curve_keys_sign_and_verify() {
 
 #[test]
 fn a_certificate_is_accepted_as_public_key() {
-    let files = Files::new("cert");
+    let files = Files::new();
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let private = files.write("key.pem", key.serialize_pem());
@@ -132,7 +123,7 @@ fn a_certificate_is_accepted_as_public_key() {
 
 #[test]
 fn claims_are_validated() {
-    let files = Files::new("hmac");
+    let files = Files::new();
     let secret = files.write("secret", "not so secret");
     let checker = jwt("HS256", &secret, "").unwrap();
     agree(&checker, &checker);
@@ -159,7 +150,7 @@ fn claims_are_validated() {
 
 #[test]
 fn es512_claims_are_validated() {
-    let files = Files::new("es512");
+    let files = Files::new();
     let key = p521::SecretKey::random(&mut OsRng);
     let sec1 = files.write("key.pem", key.to_sec1_pem(LineEnding::LF).unwrap());
     let keys = es512::load(Some(&fs::read(&sec1).unwrap()), None).unwrap();
@@ -182,7 +173,7 @@ fn es512_claims_are_validated() {
 
 #[test]
 fn invalid_options_are_rejected() {
-    let files = Files::new("bad");
+    let files = Files::new();
     let empty = files.write("empty", "");
     let error = |method: &str, private: &str| jwt(method, private, "").err().unwrap();
     assert_eq!(error("RS256", ""), "missing key data");
