@@ -64,12 +64,12 @@ fn decode(input: &[u8]) -> Outcome {
     };
     let files = [0, 1, 2].map(file);
     let tls = ServerTls {
-        cert: files[0].0.clone(),
-        key: files[1].0.clone(),
-        client_ca: Some(files[0].0.clone()),
+        cert: files[0].0.to_path_buf(),
+        key: files[1].0.to_path_buf(),
+        client_ca: Some(files[0].0.to_path_buf()),
         client_auth: ClientAuth::Required,
         alpn: Vec::new(),
     };
-    let limits = Limits { crl: Some(files[2].0.clone()), ..Limits::default() };
+    let limits = Limits { crl: Some(files[2].0.to_path_buf()), ..Limits::default() };
     Outcome::from(&tls.load_limited(&limits))
 }

@@ -21,13 +21,10 @@ mod simple_token;
 mod snapshot_checksum;
 mod watch;
 
-use std::{
-    fs,
-    path::PathBuf,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::fs;
 
 use fuzz::Target;
+use tempfile::{NamedTempFile, TempPath};
 
 const TARGETS: &[Target] = &[
     bbolt::TARGET,
@@ -48,20 +45,18 @@ const TARGETS: &[Target] = &[
     watch::TARGET,
 ];
 
+/// `make fuzz` selects this test by its name.
 #[test]
-fn decoders_reject_mutated_input_without_a_panic() {
+fn decoders_refuse_invalid_input() {
     fuzz::run(TARGETS);
 }
 
 /// A temporary file, deleted on drop.
-struct File(PathBuf);
+struct File(TempPath);
 
 impl File {
     fn new(name: &str) -> Self {
-        static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let name = format!("trireme-fuzz-{}-{number}-{name}", std::process::id());
-        Self(std::env::temp_dir().join(name))
+        Self(NamedTempFile::with_suffix(name).expect("a file").into_temp_path())
     }
 
     fn with(name: &str, content: &[u8]) -> Self {
@@ -72,11 +67,5 @@ impl File {
 
     fn text(&self) -> &str {
         self.0.to_str().expect("a UTF-8 path")
-    }
-}
-
-impl Drop for File {
-    fn drop(&mut self) {
-        fs::remove_file(&self.0).ok();
     }
 }
