@@ -16,7 +16,7 @@ use openraft::{
 use proto::peer::{
     Change as WireChange, Member as WireMember, change::Kind, forward_request::Request,
 };
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
     Error, Member,
@@ -85,6 +85,9 @@ pub(crate) struct MembershipChanges {
     replica: Arc<Replica>,
     peers: Arc<Peers>,
     transfers: Arc<LeaderTransfers>,
+    /// Permit for one change at a time. A change of voters takes two log entries; another change between them would
+    /// fail the second, and leave the joint configuration in place.
+    turn: Semaphore,
 }
 
 impl MembershipChanges {
@@ -93,7 +96,7 @@ impl MembershipChanges {
         peers: Arc<Peers>,
         transfers: Arc<LeaderTransfers>,
     ) -> Self {
-        Self { replica, peers, transfers }
+        Self { replica, peers, transfers, turn: Semaphore::new(1) }
     }
 
     /// Has the leader make a change.
@@ -116,6 +119,10 @@ impl MembershipChanges {
 
     /// Makes a change as the leader.
     pub(crate) async fn change_as_leader(&self, change: Change) -> Result<(), Error> {
+        let _turn = match change {
+            Change::TransferLeader(_) => None,
+            _ => self.turn.acquire().await.ok(),
+        };
         let membership = self.replica.membership();
         match change {
             Change::TransferLeader(to) => self.transfers.transfer_to(to).await,
@@ -187,6 +194,7 @@ impl MembershipChanges {
             if !self.replica.is_leader() {
                 continue;
             }
+            let Ok(_turn) = self.turn.try_acquire() else { continue };
             let membership = self.replica.membership();
             let ready = membership.learner_ids().find(|id| {
                 let is_new = membership.get_node(id).is_some_and(|node| node.auto_promote);

@@ -40,6 +40,21 @@ async fn a_learner_gets_the_log_and_can_be_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn learners_are_promoted_at_the_same_time() {
+    let mut cluster = Cluster::start(1).await;
+    let mut ids = Vec::new();
+    for _ in 0..4 {
+        let (new, member) = add_learner(&mut cluster).await;
+        cluster.start_member(new, Initial::Existing).await;
+        ids.push(member.id);
+    }
+    cluster.wait_caught_up().await;
+    let leader = cluster.handle(0);
+    futures::future::join_all(ids.iter().map(|id| promote(leader, *id))).await;
+    wait_until("all are voters", || leader.status().members.iter().all(|one| !one.learner)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_member_becomes_a_voter_once_it_has_caught_up() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

@@ -10,6 +10,7 @@ use std::{
     },
     time::Duration,
 };
+use tokio::sync::Semaphore;
 
 use proto::{
     etcdserverpb::{InternalRaftRequest, Member},
@@ -31,6 +32,8 @@ pub(crate) struct Membership {
     read_barrier: Arc<ReadBarrier>,
     cluster_token: String,
     max_learners: usize,
+    /// Permit for one addition at a time, so that each counts the learners of those before it.
+    adding: Semaphore,
     /// etcd's `--strict-reconfig-check`.
     is_strict: bool,
     /// Learners that this member has promoted.
@@ -50,6 +53,7 @@ impl Membership {
             read_barrier,
             cluster_token: config.token.clone(),
             max_learners: config.max_learners,
+            adding: Semaphore::new(1),
             is_strict: config.strict_reconfig_check,
             promotions: AtomicU64::new(0),
         }
@@ -88,6 +92,7 @@ impl Membership {
     }
 
     pub(crate) async fn add(&self, urls: Vec<String>, learner: bool) -> Result<Member, Error> {
+        let _adding = self.adding.acquire().await;
         self.check(Reconfiguration::Add { learner })?;
         let learners = || self.list().iter().filter(|member| member.is_learner).count();
         if learner && learners() >= self.max_learners {
