@@ -41,6 +41,7 @@ mod storage;
 mod testing;
 
 pub use addons::{addon_names, dns_address};
+pub use certificates::node_recovery;
 pub use config::{Autoscaling, Config, EvictionLimits, Profile, Signing};
 pub use error::Error;
 pub use manager::{CONTROLLERS, run, start_informers};

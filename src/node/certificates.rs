@@ -5,17 +5,21 @@
 //! | the agent as client, `system:node:NAME` | `--kubeconfig` | `kubernetes.io/kube-apiserver-client-kubelet` |
 //! | the agent's HTTPS server | `kubelet.crt`, `kubelet.key` in `--cert-dir` | `kubernetes.io/kubelet-serving` |
 //! | the service proxy, `system:kube-proxy` | `--proxy-kubeconfig` | `kubernetes.io/kube-apiserver-client` |
+//! | recovery after expiry | `recovery.conf` | `kubernetes.io/kube-apiserver-client` |
 //!
 //! The first certificate is requested with the credentials of `--bootstrap-kubeconfig` and renewed with itself while
-//! it is valid; the others are requested with the node's credentials. On a master, whose `--cert-dir` contains the
-//! authority's key, all are signed locally and the bootstrap kubeconfig needs no credentials.
+//! it is valid, or else with the recovery certificate; the others are requested with the node's credentials. On a master,
+//! whose `--cert-dir` contains the authority's key, all are signed locally, the bootstrap kubeconfig needs no
+//! credentials, and there is no recovery certificate.
 //!
 //! Certificates of other authorities are managed by the administrator and never renewed.
 
 mod cluster_info;
+mod recovery;
 mod request;
 
 use anyhow::{Context, Result, bail};
+use client::Client;
 use client::kubeconfig::{self, Contents};
 use jiff::Timestamp;
 use std::net::IpAddr;
@@ -35,6 +39,8 @@ const NODES_GROUP: &str = "system:nodes";
 const PROXY_USER: &str = "system:kube-proxy";
 /// Name of the cluster in kubeconfigs.
 const CLUSTER: &str = "trireme";
+/// File name of the serving certificate.
+const SERVING_CERTIFICATE: &str = "kubelet.crt";
 /// Common name of the self-signed serving certificate that the agent starts with.
 const TEMPORARY: &str = "trireme temporary";
 /// Range of fractions of the lifetime from which the renewal time is chosen at random, as in the kubelet.
@@ -44,7 +50,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum interval between two checks.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Back-off after failures.
-const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(15));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(15));
 
 /// Identity of a node and paths of its certificates.
 #[derive(Clone, Debug)]
@@ -189,13 +195,14 @@ impl Certificates {
                 }
             }
         }
-        // Last, because it may need manual approval.
+        // After those, because it may need manual approval.
         match self.state_of_serving()? {
             State::Good(until) => next = next.min(until),
             State::Due | State::Missing => {
                 self.renew_serving().await.context("serving certificate of this node")?;
             }
         }
+        self.renew_recovery().await.context("recovery certificate of this node")?;
         Ok(next)
     }
 
@@ -206,6 +213,7 @@ impl Certificates {
         }
         self.renew_client().await.context("client certificate of this node")?;
         self.renew_serving().await.context("serving certificate of this node")?;
+        self.renew_recovery().await.context("recovery certificate of this node")?;
         match &self.settings.proxy_kubeconfig {
             Some(path) => self.renew_proxy(path).await.context("certificate of the service proxy"),
             None => Ok(()),
@@ -214,7 +222,7 @@ impl Certificates {
 
     fn serving_files(&self) -> (PathBuf, PathBuf, PathBuf) {
         let file = |name: &str| self.settings.cert_dir.join(name);
-        (file("kubelet.crt"), file("kubelet.key"), file("ca.crt"))
+        (file(SERVING_CERTIFICATE), file("kubelet.key"), file("ca.crt"))
     }
 
     /// State of the client certificate in a kubeconfig.
@@ -272,36 +280,90 @@ impl Certificates {
     }
 
     async fn renew_client(&self) -> Result<()> {
-        let Settings { name, kubeconfig, bootstrap_kubeconfig, .. } = &self.settings;
-        let is_missing = self.state_of(kubeconfig)? == State::Missing;
-        let credentials = match bootstrap_kubeconfig {
-            Some(bootstrap) if is_missing => bootstrap,
-            None if is_missing && !(kubeconfig.exists() && self.authority()?.is_some()) => bail!(
+        let Settings { kubeconfig, bootstrap_kubeconfig, .. } = &self.settings;
+        if self.state_of(kubeconfig)? != State::Missing {
+            return self.request_client(kubeconfig).await;
+        }
+        let recovery = recovery::path(kubeconfig);
+        if kubeconfig.exists() && self.state_of(&recovery)? != State::Missing {
+            match self.request_client(&recovery).await {
+                Err(error) if is_refusal(&error) => {
+                    tracing::warn!(error = format!("{error:#}"), "recovery certificate rejected");
+                }
+                outcome => return outcome,
+            }
+        }
+        match bootstrap_kubeconfig {
+            Some(bootstrap) => self.request_client(bootstrap).await,
+            None if kubeconfig.exists() && self.authority()?.is_some() => {
+                self.request_client(kubeconfig).await
+            }
+            None => bail!(
                 "{} is missing or expired, and --bootstrap-kubeconfig is not set",
                 kubeconfig.display()
             ),
-            _ => kubeconfig,
-        };
-        let user = format!("system:node:{name}");
+        }
+    }
+
+    /// Replaces the agent's client certificate, with the credentials of a kubeconfig.
+    async fn request_client(&self, credentials: &Path) -> Result<()> {
         let spec = CertSpec {
-            cn: user.clone(),
+            cn: format!("system:node:{}", self.settings.name),
             organizations: vec![NODES_GROUP.to_owned()],
             client: true,
             ..CertSpec::default()
         };
-        let issued = self.issue(Purpose::Agent, &spec, credentials).await?;
-        write(kubeconfig, &user, &KubeconfigContent::read(credentials)?, issued)?;
-        tracing::info!(user, file = %kubeconfig.display(), "client certificate renewed");
+        self.replace(&self.settings.kubeconfig, Purpose::Agent, &spec, credentials).await
+    }
+
+    /// Requests a recovery certificate if the node has none, or one of an earlier Node object or authority.
+    async fn renew_recovery(&self) -> Result<()> {
+        let Settings { name, kubeconfig, bootstrap_kubeconfig, .. } = &self.settings;
+        if bootstrap_kubeconfig.is_none() || self.authority()?.is_some() {
+            return Ok(());
+        }
+        let (client, path) = (Client::from_kubeconfig(kubeconfig)?, recovery::path(kubeconfig));
+        let Some(spec) = recovery::spec(&client, name).await? else { return Ok(()) };
+        if path.exists() {
+            let pem = KubeconfigContent::read(&path)?.certificate.unwrap_or_default();
+            let is_current =
+                issuer_index(&KubeconfigContent::read(kubeconfig)?.ca_pem, &pem) == Some(0);
+            if is_current && Certificate::from_pem(&pem)?.common_name == spec.cn {
+                return Ok(());
+            }
+        }
+        if recovery::is_offered(&client).await? {
+            self.replace(&path, Purpose::User, &spec, kubeconfig).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes a kubeconfig, mode 0600, with a new client certificate and the servers of the credentials.
+    async fn replace(
+        &self,
+        path: &Path,
+        purpose: Purpose,
+        spec: &CertSpec,
+        credentials: &Path,
+    ) -> Result<()> {
+        let issued = self.issue(purpose, spec, credentials).await?;
+        let masters = KubeconfigContent::read(credentials)?;
+        let contents = Contents {
+            cluster: CLUSTER.to_owned(),
+            servers: masters.servers,
+            user: spec.cn.clone(),
+            ca_pem: String::from_utf8_lossy(&masters.ca_pem).into_owned(),
+            identity: Some((issued.cert_pem, issued.key_pem)),
+            token: None,
+        };
+        contents.write(path)?;
+        tracing::info!(user = spec.cn, file = %path.display(), "client certificate renewed");
         Ok(())
     }
 
     async fn renew_proxy(&self, path: &Path) -> Result<()> {
         let spec = CertSpec { cn: PROXY_USER.to_owned(), client: true, ..CertSpec::default() };
-        let credentials = &self.settings.kubeconfig;
-        let issued = self.issue(Purpose::Proxy, &spec, credentials).await?;
-        write(path, PROXY_USER, &KubeconfigContent::read(credentials)?, issued)?;
-        tracing::info!(user = PROXY_USER, file = %path.display(), "client certificate renewed");
-        Ok(())
+        self.replace(path, Purpose::User, &spec, &self.settings.kubeconfig).await
     }
 
     async fn renew_serving(&self) -> Result<()> {
@@ -322,17 +384,16 @@ impl Certificates {
     }
 }
 
-/// Writes a kubeconfig with the same servers and a new client certificate, mode 0600.
-fn write(path: &Path, user: &str, masters: &KubeconfigContent, issued: Issued) -> Result<()> {
-    let contents = Contents {
-        cluster: CLUSTER.to_owned(),
-        servers: masters.servers.clone(),
-        user: user.to_owned(),
-        ca_pem: String::from_utf8_lossy(&masters.ca_pem).into_owned(),
-        identity: Some((issued.cert_pem, issued.key_pem)),
-        token: None,
-    };
-    Ok(contents.write(path)?)
+/// Whether a directory has a serving certificate other than the self-signed one that the agent starts with.
+pub(crate) fn has_serving_certificate(cert_dir: &Path) -> bool {
+    let pem = std::fs::read(cert_dir.join(SERVING_CERTIFICATE)).unwrap_or_default();
+    Certificate::from_pem(&pem).is_ok_and(|certificate| certificate.common_name != TEMPORARY)
+}
+
+/// Whether the cluster does not accept the credentials or the request.
+fn is_refusal(error: &anyhow::Error) -> bool {
+    let api_error = error.downcast_ref::<client::Error>();
+    error.is::<Rejected>() || api_error.is_some_and(client::Error::is_forbidden)
 }
 
 /// Whether a retry may succeed: the masters are unreachable, or the request is not approved yet.

@@ -9,6 +9,8 @@
 mod dns;
 pub(crate) mod dns_spread;
 mod local_storage;
+mod node_recovery;
+mod rbac;
 mod tls_bootstrap;
 
 pub use dns::dns_address;
@@ -22,6 +24,7 @@ use crate::{
 };
 use api::fields;
 use client::Patch;
+use futures::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -60,6 +63,7 @@ pub(crate) const ADDONS: &[&Addon] = &[
     // One per line.
     &dns::ADDON,
     &local_storage::DEF,
+    &node_recovery::ADDON,
     &tls_bootstrap::ADDON,
 ];
 
@@ -76,19 +80,15 @@ pub(crate) const DEF: Controller = Controller {
 };
 
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
-    for addon in ADDONS {
+    let applied = ADDONS.iter().map(|addon| async {
         let is_disabled = ctx.config.disabled_addons.iter().any(|name| name == addon.name);
-        let applied = async {
-            while let Err(error) = apply(&ctx, addon, is_disabled).await {
-                let error = stdx::chain(&error);
-                tracing::warn!(addon = addon.name, error, "addon not applied, retrying");
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        };
-        if shutdown.guard(applied).await.is_none() {
-            return Ok(());
+        while let Err(error) = apply(&ctx, addon, is_disabled).await {
+            let error = stdx::chain(&error);
+            tracing::warn!(addon = addon.name, error, "addon not applied, retrying");
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
-    }
+    });
+    shutdown.guard(join_all(applied)).await;
     Ok(())
 }
 

@@ -1,10 +1,10 @@
 //! Approves certificate requests of nodes if RBAC permits them.
 //!
 //! Client certificates of node agents are approved as upstream does. In addition a node gets its
-//! serving certificate, if all names and addresses in the request are its own, and the client
-//! certificate of the service proxy.
+//! serving certificate, if all names and addresses in the request are its own, the client
+//! certificate of the service proxy, and its [recovery certificate](node_recovery).
 
-use super::{condition, is_issued, signers, with_condition};
+use super::{condition, has_alternative_names, is_issued, node_recovery, signers, with_condition};
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
@@ -21,8 +21,10 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use stdx::csr::Request;
 
 const SERVICE_PROXY: &str = "system:kube-proxy";
-/// Interval at which a request is checked whose node hasn't registered yet.
-const REGISTRATION_INTERVAL: Duration = Duration::from_millis(200);
+/// Shortest interval at which a request is checked that may be approved later.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// Longest such interval.
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) const DEF: Controller = Controller {
     name: "certificatesigningrequest-approving-controller",
@@ -48,7 +50,22 @@ fn rights(object: &CertificateSigningRequest, request: &Request) -> Vec<Right> {
         return Vec::new();
     }
     let is_own = spec.username.as_deref() == Some(request.common_name.as_str());
+    let user = spec.username.as_deref().unwrap_or_default();
+    let is_same_node =
+        |user: &str, node: Option<&str>| node.is_some() && user.strip_prefix(signers::NODE) == node;
     match spec.signer_name.as_str() {
+        signers::KUBELET_CLIENT
+            if is_same_node(&request.common_name, node_recovery::node_name(user)) =>
+        {
+            vec![(
+                "recoverednodeclient",
+                "Auto approving recovered kubelet client certificate after SubjectAccessReview.",
+            )]
+        }
+        signers::CLIENT if is_same_node(user, node_recovery::requested_for(request)) => vec![(
+            node_recovery::SUBRESOURCE,
+            "Auto approving node recovery certificate after SubjectAccessReview.",
+        )],
         signers::KUBELET_CLIENT => {
             let own = (
                 "selfnodeclient",
@@ -76,10 +93,23 @@ fn rights(object: &CertificateSigningRequest, request: &Request) -> Vec<Right> {
 fn is_service_proxy(request: &Request) -> bool {
     request.common_name == SERVICE_PROXY
         && request.organizations.is_empty()
-        && request.dns_names.is_empty()
-        && request.ips.is_empty()
-        && request.emails.is_empty()
-        && request.uris.is_empty()
+        && !has_alternative_names(request)
+}
+
+/// Name of the node if a user is its recovery user, but the Node object was deleted or replaced.
+fn revoked(user: &str, node: impl Fn(&str) -> Option<Arc<Node>>) -> Option<&str> {
+    let name = node_recovery::node_name(user)?;
+    node(name).is_none_or(|node| node_recovery::user(&node) != user).then_some(name)
+}
+
+/// Checks a request again later, when its node may have registered or its requester been bound to a role. Older requests
+/// are checked less often.
+fn retry(ctx: &Ctx, object: &CertificateSigningRequest) -> Action {
+    let created = object.metadata.creation_timestamp.as_ref();
+    let age =
+        created.and_then(|created| Duration::try_from(ctx.now().duration_since(created.0)).ok());
+    let interval = age.unwrap_or_default() / 20;
+    Action::RequeueAfter(interval.clamp(MIN_RETRY_INTERVAL, MAX_RETRY_INTERVAL))
 }
 
 /// Owner of the names and addresses in a request for a serving certificate.
@@ -159,11 +189,19 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let pem = String::from_utf8_lossy(&object.spec.request.0);
     let Ok(request) = Request::parse(&pem) else { return Ok(Action::AwaitChange) };
     let rights = rights(&object, &request);
-    if !rights.is_empty() && object.spec.signer_name == signers::KUBELET_SERVING {
+    if rights.is_empty() {
+        return Ok(Action::AwaitChange);
+    }
+    let user = object.spec.username.as_deref().unwrap_or_default();
+    if let Some(node) = revoked(user, |name| ctx.cache::<Node>().get("", name)) {
+        let message = format!("Node {node} was deleted, which revoked its recovery certificate.");
+        return decide(&ctx, &object, ("Denied", "NodeDeleted", &message)).await;
+    }
+    if object.spec.signer_name == signers::KUBELET_SERVING {
         let services = ctx.config.service_cidr;
         match owner_of_names(&request, &ctx.cache::<Node>().list(), &api_servers(&ctx), services) {
             Names::Own => {}
-            Names::Unknown => return Ok(Action::RequeueAfter(REGISTRATION_INTERVAL)),
+            Names::Unknown => return Ok(retry(&ctx, &object)),
             Names::Foreign(name) => {
                 let node = &request.common_name;
                 tracing::warn!(name, node, "serving certificate not approved: foreign name");
@@ -172,19 +210,24 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         }
     }
     for (subresource, message) in rights {
-        if !is_allowed(&ctx, &object, subresource).await? {
-            continue;
+        if is_allowed(&ctx, &object, subresource).await? {
+            return decide(&ctx, &object, ("Approved", "AutoApproved", message)).await;
         }
-        let approved = with_condition(&object, ("Approved", "AutoApproved", message), ctx.now());
-        let path = format!(
-            "/apis/certificates.k8s.io/v1/certificatesigningrequests/{}/approval",
-            key.name
-        );
-        let body = json!(approved);
-        let sent = ctx.client.request(Method::PUT, &path, Some(&body)).await;
-        sent.ignore_not_found("approve a certificate")?;
-        break;
     }
+    Ok(retry(&ctx, &object))
+}
+
+/// Approves or denies a request, by the type, reason and message of a condition.
+async fn decide(
+    ctx: &Ctx,
+    object: &CertificateSigningRequest,
+    condition: (&str, &str, &str),
+) -> Result<Action, Error> {
+    let name = object.metadata.name.as_deref().unwrap_or_default();
+    let path = format!("/apis/certificates.k8s.io/v1/certificatesigningrequests/{name}/approval");
+    let body = json!(with_condition(object, condition, ctx.now()));
+    let sent = ctx.client.request(Method::PUT, &path, Some(&body)).await;
+    sent.ignore_not_found("approve or deny a certificate")?;
     Ok(Action::AwaitChange)
 }
 
@@ -209,7 +252,9 @@ async fn is_allowed(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::object;
+    use crate::config::Config;
+    use crate::testing::{Api, object};
+    use stdx::Shutdown;
     use stdx::pki::CertSpec;
 
     fn request(signer: &str, user: &str, spec: &CertSpec) -> (CertificateSigningRequest, Request) {
@@ -258,6 +303,47 @@ mod tests {
         assert!(names(&request(signers::CLIENT, "system:node:n1", &more)).is_empty());
         let other = CertSpec { cn: "alice".into(), ..CertSpec::default() };
         assert!(names(&request(signers::CLIENT, "system:node:n1", &other)).is_empty());
+    }
+
+    #[test]
+    fn a_recovery_certificate_is_for_one_node_and_requested_by_that_node() {
+        let user = "trireme:node-recovery:n1:uid";
+        let organizations = vec![node_recovery::GROUP.into()];
+        let recovery = CertSpec { cn: user.into(), organizations, ..CertSpec::default() };
+        let rights = |signer, user, spec: &CertSpec| names(&request(signer, user, spec));
+        assert_eq!(rights(signers::CLIENT, "system:node:n1", &recovery), ["selfnoderecovery"]);
+        assert!(rights(signers::CLIENT, "system:node:n2", &recovery).is_empty());
+        assert!(rights(signers::CLIENT, user, &recovery).is_empty());
+        let (object, mut more) = request(signers::CLIENT, "system:node:n1", &recovery);
+        more.organizations.push("others".into());
+        assert!(names(&(object, more)).is_empty());
+        let client = |node| rights(signers::KUBELET_CLIENT, user, &of_node(node, &[], &[]));
+        assert_eq!(client("n1"), ["recoverednodeclient"]);
+        assert_eq!(client("n2"), ["nodeclient"], "a permission that the group lacks");
+    }
+
+    #[test]
+    fn deleting_or_replacing_a_node_revokes_its_recovery_certificate() {
+        let node = |uid| Arc::new(crate::testing::node("n1", json!({"metadata": {"uid": uid}})));
+        let user = node_recovery::user(&node("first"));
+        assert_eq!(revoked(&user, |_| Some(node("first"))), None);
+        assert_eq!(revoked(&user, |_| Some(node("second"))), Some("n1"));
+        assert_eq!(revoked(&user, |_| None), Some("n1"));
+        assert_eq!(revoked("system:node:n1", |_| None), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_without_permission_is_checked_again() {
+        let client = of_node("n1", &[], &[]);
+        let (mut object, _) = request(signers::KUBELET_CLIENT, "system:bootstrap:abcdef", &client);
+        object.metadata.name = Some("early".into());
+        let api = Api::default();
+        api.put("/apis/certificates.k8s.io/v1/certificatesigningrequests/early", json!(object));
+        api.put("/apis/authorization.k8s.io/v1/subjectaccessreviews", json!({"status": {}}));
+        let ctx = api.ctx(&DEF, Config::default(), &Shutdown::new());
+        ctx.cache::<CertificateSigningRequest>().synced().await;
+        let action = reconcile(ctx, Key::new("", "early")).await.expect("no error");
+        assert!(matches!(action, Action::RequeueAfter(_)), "{action:?}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A request that violates the rules of its signer gets the condition Failed and is never signed.
 //! Without an authority in the settings nothing is signed.
 
-use super::{condition, is_issued, signers, with_condition};
+use super::{condition, is_issued, node_recovery, signers, with_condition};
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
@@ -16,6 +16,8 @@ use stdx::csr::{Request, Usage};
 
 /// Minimum lifetime of a certificate.
 const MIN_LIFETIME: Duration = Duration::from_secs(600);
+/// Maximum lifetime of a recovery certificate. The authority expires earlier, and the certificate with it.
+const RECOVERY_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 pub(crate) const DEF: Controller = Controller {
     name: "certificatesigningrequest-signing-controller",
@@ -57,7 +59,11 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
             None => {
                 let granted: Vec<Usage> =
                     usages.iter().filter_map(|name| signers::usage(name)).collect();
-                let lifetime = lifetime(spec.expiration_seconds, ctx.config.signing_duration);
+                let max = match node_recovery::requested_for(&request) {
+                    Some(_) => RECOVERY_LIFETIME,
+                    None => ctx.config.signing_duration,
+                };
+                let lifetime = lifetime(spec.expiration_seconds, max);
                 let signed = request.sign(authority.get(), &granted, lifetime);
                 let signed = signed.map_err(|error| Error::State(stdx::chain(&error)))?;
                 let mut object = CertificateSigningRequest::clone(&object);

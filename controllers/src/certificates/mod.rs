@@ -3,6 +3,7 @@
 pub(crate) mod csr_approving;
 pub(crate) mod csr_cleaner;
 pub(crate) mod csr_signing;
+pub mod node_recovery;
 pub(crate) mod pod_certificate_request_cleaner;
 mod signers;
 
@@ -10,6 +11,7 @@ use k8s_openapi::api::certificates::v1::{
     CertificateSigningRequest, CertificateSigningRequestCondition,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use stdx::csr::Request;
 
 /// The condition of a type if its status is `True`.
 pub(crate) fn condition<'a>(
@@ -41,4 +43,10 @@ pub(crate) fn with_condition(
 pub(crate) fn is_issued(request: &CertificateSigningRequest) -> bool {
     let certificate = request.status.as_ref().and_then(|status| status.certificate.as_ref());
     certificate.is_some_and(|certificate| !certificate.0.is_empty())
+}
+
+/// Whether a request has subject alternative names of any type.
+fn has_alternative_names(request: &Request) -> bool {
+    let Request { dns_names, ips, emails, uris, .. } = request;
+    !(dns_names.is_empty() && ips.is_empty() && emails.is_empty() && uris.is_empty())
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use stdx::pki::write_public;
 use url::Url;
 
-use super::{CLUSTER, KubeconfigContent, Settings};
+use super::{CLUSTER, KubeconfigContent, Settings, recovery};
 
 /// Path of the ConfigMap.
 const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
@@ -40,8 +40,8 @@ async fn try_refresh(settings: &Settings) -> Result<()> {
     }
     tracing::info!(masters = servers.len(), "masters or certificate authorities updated");
     let admin = settings.kubeconfig.with_file_name("admin.conf");
-    let admin = Some(admin).filter(|path| path.exists());
-    let others = [&settings.proxy_kubeconfig, &settings.bootstrap_kubeconfig, &admin];
+    let (admin, recovery) = (Some(admin), Some(recovery::path(&settings.kubeconfig)));
+    let others = [&settings.proxy_kubeconfig, &settings.bootstrap_kubeconfig, &admin, &recovery];
     for path in others.into_iter().flatten().filter(|path| path.exists()) {
         update(path, &servers, &ca_pem)?;
     }

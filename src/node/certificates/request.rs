@@ -15,7 +15,7 @@ const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 /// Time to wait for a certificate: the request may need manual approval.
 const APPROVAL_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Range of the polling interval, which grows exponentially.
-const POLL_INTERVALS: std::ops::Range<Duration> = Duration::from_millis(25)..Duration::from_secs(2);
+const POLL_INTERVALS: std::ops::Range<Duration> = Duration::from_millis(10)..Duration::from_secs(2);
 
 /// Purpose of a certificate.
 #[derive(Clone, Copy, Debug)]
@@ -24,8 +24,8 @@ pub(super) enum Purpose {
     Agent,
     /// Serving certificate of the agent.
     Server,
-    /// Client certificate of the service proxy.
-    Proxy,
+    /// Another client certificate: for the service proxy, or for recovery.
+    User,
 }
 
 impl Purpose {
@@ -33,13 +33,13 @@ impl Purpose {
         match self {
             Self::Agent => "kubernetes.io/kube-apiserver-client-kubelet",
             Self::Server => "kubernetes.io/kubelet-serving",
-            Self::Proxy => "kubernetes.io/kube-apiserver-client",
+            Self::User => "kubernetes.io/kube-apiserver-client",
         }
     }
 
     fn usages(self) -> [&'static str; 2] {
         match self {
-            Self::Agent | Self::Proxy => ["digital signature", "client auth"],
+            Self::Agent | Self::User => ["digital signature", "client auth"],
             Self::Server => ["digital signature", "server auth"],
         }
     }

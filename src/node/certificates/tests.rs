@@ -2,18 +2,11 @@
 
 use super::*;
 use stdx::pki::write_secret;
+use tempfile::TempDir;
 
-/// A directory that is removed when dropped.
-struct Folder(PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
-fn settings(name: &str) -> (Folder, Settings) {
-    let dir = std::env::temp_dir().join(format!("trireme-node-{name}-{}", std::process::id()));
+fn settings() -> (TempDir, Settings) {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let dir = temporary.path();
     let settings = Settings {
         name: "n1".into(),
         ip: [10, 0, 0, 1].into(),
@@ -22,7 +15,7 @@ fn settings(name: &str) -> (Folder, Settings) {
         proxy_kubeconfig: Some(dir.join("proxy.conf")),
         bootstrap_kubeconfig: Some(dir.join("bootstrap.conf")),
     };
-    (Folder(dir), settings)
+    (temporary, settings)
 }
 
 /// Writes an authority and a bootstrap kubeconfig without credentials, as on a master.
@@ -43,7 +36,7 @@ fn master(settings: &Settings, authority: &Authority) {
 
 #[tokio::test]
 async fn a_master_signs_the_certificates_of_its_node() {
-    let (_folder, settings) = settings("master");
+    let (_folder, settings) = settings();
     let authority = Authority::create("authority").expect("an authority");
     master(&settings, &authority);
     let certificates = Certificates::new(settings.clone());
@@ -64,7 +57,7 @@ async fn a_master_signs_the_certificates_of_its_node() {
 
 #[tokio::test]
 async fn certificates_of_a_rotated_authority_are_due_and_those_of_an_unknown_one_are_not() {
-    let (_folder, settings) = settings("authorities");
+    let (_folder, settings) = settings();
     let old = Authority::create("authority").expect("an authority");
     master(&settings, &old);
     let certificates = Certificates::new(settings);
@@ -79,7 +72,7 @@ async fn certificates_of_a_rotated_authority_are_due_and_those_of_an_unknown_one
 
 #[tokio::test]
 async fn a_missing_kubeconfig_is_named_without_a_bootstrap_kubeconfig() {
-    let (_folder, settings) = settings("nothing");
+    let (_folder, settings) = settings();
     let settings = Settings { bootstrap_kubeconfig: None, ..settings };
     let error = Certificates::new(settings).prepare().await.expect_err("nothing to begin with");
     assert!(format!("{error:#}").contains("kubelet.conf is missing"), "{error:#}");

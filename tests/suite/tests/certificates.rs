@@ -1,10 +1,11 @@
-//! Bootstrap tokens, and the certificates of a node: issued on joining, renewed before they expire.
+//! Bootstrap tokens, and the certificates of a node: issued on joining, renewed before they expire, and recovered
+//! afterwards.
 
 use anyhow::{Context, Result};
 use api::bootstrap_token::Token;
 use client::kubeconfig::{self, Contents};
 use client::{Client, Config, Tls};
-use harness::{Cluster, Options, binary, until, until_some};
+use harness::{Cluster, Options, WAIT_TIMEOUT, binary, until, until_some};
 use http::Method;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -49,7 +50,7 @@ async fn discover(cluster: &Cluster, token: &Token) -> Result<Config> {
 /// Starts a node on a host whose node was killed, with the arguments of the old one but no credentials except a
 /// bootstrap kubeconfig.
 fn start_node(args: &[String], home: &Path, bootstrap: &Path) -> Result<Child> {
-    let credentials = ["--kubeconfig", "--proxy-kubeconfig", "--cert-dir", "--die-with"];
+    let credentials = ["--kubeconfig", "--cert-dir", "--die-with"];
     let args = args.iter().filter(|arg| !credentials.iter().any(|name| arg.starts_with(name)));
     let log = std::fs::OpenOptions::new().create(true).append(true).open(home.join("node.log"))?;
     let child = Command::new(binary())
@@ -106,7 +107,7 @@ async fn node_joins_with_a_token_and_renews_its_certificates() -> Result<()> {
     };
     contents.write(&bootstrap)?;
     let started = std::time::Instant::now();
-    let mut node = start_node(&args, &home, &bootstrap)?;
+    let node = start_node(&args, &home, &bootstrap)?;
     until("the node is ready", || is_node_ready(&client)).await;
     println!("node ready {:?} after its start with a bootstrap kubeconfig", started.elapsed());
 
@@ -133,14 +134,13 @@ async fn node_joins_with_a_token_and_renews_its_certificates() -> Result<()> {
     assert!(is_node_ready(&client).await, "the node is ready with renewed certificates");
     until("the API server reads logs again", logs_work).await;
 
-    // Down until its certificates expire, the node falls back to the bootstrap kubeconfig.
-    node.kill().await?;
-    let last = certificates(&home)?;
-    until("the certificates have expired", || async {
-        let now = k8s_openapi::jiff::Timestamp::now();
-        last.iter().all(|one| one.not_after < now)
-    })
-    .await;
+    // Down until its certificates expire, the node recovers without the token.
+    until("the node has a recovery certificate", || async { home.join("recovery.conf").exists() })
+        .await;
+    let path = format!("/api/v1/namespaces/kube-system/secrets/bootstrap-token-{}", token.id);
+    client.request(Method::DELETE, &path, None).await?;
+    kill_until_expired(node, &home).await?;
+    let expired = std::fs::read(home.join("kubelet.conf"))?;
     let mut node = start_node(&args, &home, &bootstrap)?;
     until("the node is ready with new certificates", || async {
         let now = k8s_openapi::jiff::Timestamp::now();
@@ -152,7 +152,32 @@ async fn node_joins_with_a_token_and_renews_its_certificates() -> Result<()> {
     ns.delete("v1/pods", "hello").await?;
     until("the pod is gone", || async { ns.get_pod("hello").await.is_err() }).await;
     node.kill().await?;
+    std::fs::write(home.join("kubelet.conf"), expired)?;
+    check_revocation(&client, &args, &home).await?;
     cluster.stop().await
+}
+
+/// Kills a node and waits until its certificates have expired.
+async fn kill_until_expired(mut node: Child, home: &Path) -> Result<()> {
+    node.kill().await?;
+    let last = certificates(home)?;
+    until("the certificates have expired", || async {
+        let now = k8s_openapi::jiff::Timestamp::now();
+        last.iter().all(|one| one.not_after < now)
+    })
+    .await;
+    Ok(())
+}
+
+/// Checks that a node whose Node object was deleted can't recover, and reports that it needs a token.
+async fn check_revocation(client: &Client, args: &[String], home: &Path) -> Result<()> {
+    client.request(Method::DELETE, &format!("/api/v1/nodes/{NODE}"), None).await?;
+    let mut node = start_node(args, home, &home.join("bootstrap.conf"))?;
+    assert!(!tokio::time::timeout(WAIT_TIMEOUT, node.wait()).await??.success());
+    let log = std::fs::read_to_string(home.join("node.log"))?;
+    assert!(log.contains("Node node-2 was deleted, which revoked its recovery"), "{log}");
+    assert!(log.contains("create a new one with trireme token create"), "{log}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
