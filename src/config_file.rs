@@ -94,12 +94,12 @@ mod tests {
 
     #[test]
     fn flags_of_the_command_line_follow_those_of_the_file() {
-        let file = std::env::temp_dir().join(format!("trireme-config-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let file = temporary.path().join("server.yaml");
         std::fs::write(&file, "secure-port: 1").expect("written");
         let args =
             ["trireme", "server", "--config", file.to_str().expect("utf-8"), "--secure-port=2"];
         let args = expand(args.iter().map(OsString::from).collect()).expect("expanded");
-        let _ = std::fs::remove_file(file);
         let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
         assert_eq!(args, ["trireme", "server", "--secure-port=1", "--secure-port=2"]);
     }

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn controllers_get_the_authority_that_replaces_another() {
-        let dir = std::env::temp_dir().join(format!("trireme-controllers-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path().to_owned();
         let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
         let [old, new] = ["old", "new"].map(|name| Authority::create(name).expect("an authority"));
         let write_cert = |one: &Authority| write_public(&cert, one.cert_pem().as_bytes());
@@ -134,6 +135,5 @@ mod tests {
         write_key(&new).and_then(|()| write_cert(&new)).expect("a writable directory");
         let (last, generation) = config.get_with_generation();
         assert_eq!((last.root_ca_pem.as_str(), generation), (new.cert_pem(), 2));
-        std::fs::remove_dir_all(&dir).expect("the directory");
     }
 }

@@ -21,6 +21,7 @@ use crate::{
     machine::{
         address,
         files::{NODE_DIR, RUN_DIR},
+        ports::AGENT_PORT,
     },
 };
 
@@ -37,7 +38,7 @@ pub(crate) struct Args {
     #[arg(long)]
     node_ip: Option<Ipv4Addr>,
     /// HTTPS port of the agent.
-    #[arg(long, default_value_t = dev::layout::AGENT_PORT)]
+    #[arg(long, default_value_t = AGENT_PORT)]
     port: u16,
     /// Directory of images, containers, volumes and logs.
     #[arg(long, default_value = NODE_DIR, value_name = "DIR")]

@@ -228,7 +228,8 @@ mod tests {
 
     #[test]
     fn missing_certificates_for_etcd_clients_are_created() {
-        let dir = std::env::temp_dir().join(format!("trireme-certificates-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path().to_owned();
         let line = Line::try_parse_from(["x"]).expect("flags");
         let flags = line.args.store;
         assert!(flags.needs_certificates());
@@ -240,7 +241,6 @@ mod tests {
         assert_eq!(tls.client_auth, stdx::tls::ClientAuth::Required);
         certificates::create(&dir.join("etcd"), line.args.api.address()).expect("kept");
         assert_eq!(std::fs::read(dir.join("etcd/client.crt")).expect("a certificate"), created);
-        std::fs::remove_dir_all(&dir).expect("removed");
 
         let others = [
             "--listen-client-urls=http://127.0.0.1:2379",

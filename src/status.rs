@@ -14,7 +14,7 @@ use std::time::Duration;
 use stdx::tls::ClientTls;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::dev::readiness::is_ready;
+use crate::machine::setup::is_ready;
 use crate::target_cluster::{self, Master, Process, TargetCluster};
 use crate::terminal;
 

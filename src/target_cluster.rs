@@ -7,6 +7,7 @@ use url::{Host, Url};
 
 use crate::dev;
 use crate::dev::processes::{self, FLEET, Running};
+use crate::machine::ports::{API_PORT, CLIENT_PORT};
 use crate::machine::{files, store_members::StoreMembers};
 use crate::store::listen_url::url_text;
 
@@ -87,16 +88,15 @@ async fn of_this_machine() -> Result<TargetCluster> {
         let _ = url.set_port(Some(port));
         url_text(&url)
     };
-    let known =
-        api_urls.iter().map(|url| on_port(url, dev::layout::CLIENT_PORT)).collect::<Vec<_>>();
+    let known = api_urls.iter().map(|url| on_port(url, CLIENT_PORT)).collect::<Vec<_>>();
     let members = StoreMembers::connect(&store_pki, &known).await?.known().await?;
     let all = members.into_iter().filter_map(|member| {
         let name = name_of(&member);
         let at = Url::parse(member.peer_urls.first()?).ok()?;
         let client_url = member.client_urls.into_iter().find(|url| !is_loopback(url));
-        let client_url = client_url.unwrap_or_else(|| on_port(&at, dev::layout::CLIENT_PORT));
+        let client_url = client_url.unwrap_or_else(|| on_port(&at, CLIENT_PORT));
         let api = api_urls.iter().find(|url| url.host() == at.host());
-        let api_url = api.map_or_else(|| on_port(&at, dev::layout::API_PORT), url_text);
+        let api_url = api.map_or_else(|| on_port(&at, API_PORT), url_text);
         Some(Master { name, api_url, client_url, process: None })
     });
     Ok(TargetCluster { masters: all.collect(), kubeconfig, store_pki, nodes: None })

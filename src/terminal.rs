@@ -41,19 +41,27 @@ pub(crate) fn error(error: &anyhow::Error) {
 pub(crate) struct Steps {
     started: Instant,
     last: Instant,
+    is_quiet: bool,
 }
 
 impl Steps {
     /// Starts the timer.
     pub(crate) fn start() -> Self {
         let now = Instant::now();
-        Self { started: now, last: now }
+        Self { started: now, last: now, is_quiet: false }
+    }
+
+    /// Progress that prints nothing, for steps that run concurrently.
+    pub(crate) fn quiet() -> Self {
+        Self { is_quiet: true, ..Self::start() }
     }
 
     /// Prints a completed step.
     pub(crate) fn done(&mut self, text: impl Display) {
         let now = Instant::now();
-        note(format_args!("  \u{2713} {text:<58} {:>8}", short(now - self.last)));
+        if !self.is_quiet {
+            note(format_args!("  \u{2713} {text:<58} {:>8}", short(now - self.last)));
+        }
         self.last = now;
     }
 

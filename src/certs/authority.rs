@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn an_authority_is_rotated_in_three_steps() {
-        let dir = std::env::temp_dir().join(format!("trireme-authority-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path().to_owned();
         let old = Authority::create("trireme-ca").expect("an authority");
         let files = Files { folder: dir.clone() };
         write_public(&files.path("ca.crt"), old.cert_pem().as_bytes())
@@ -156,6 +157,5 @@ mod tests {
         assert!(!old.has_issued(&std::fs::read(&cert).expect("a certificate")));
         step(Step::Remove).expect("removed");
         assert_eq!(signer(), (1, Some(0)));
-        std::fs::remove_dir_all(&dir).expect("the directory");
     }
 }

@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn certificates_of_unknown_authorities_are_not_renewed() {
-        let dir = std::env::temp_dir().join(format!("trireme-renewal-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path().to_owned();
         let file = |name: &str| dir.join(name);
         let ours = Authority::create("authority").expect("an authority");
         let other = Authority::create("authority").expect("an authority");
@@ -140,6 +141,5 @@ mod tests {
         let after = ["apiserver.crt", "foreign.crt", "ca.crt"].map(read);
         assert_ne!(after[0], before[0]);
         assert_eq!(after[1..], before[1..]);
-        std::fs::remove_dir_all(&dir).expect("the directory");
     }
 }

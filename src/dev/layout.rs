@@ -3,19 +3,23 @@
 //! ```text
 //! DIR/cluster.json     plan of the cluster; written once, read by later starts
 //!    /state.json       state of the processes
+//!    /creating         marker of an unfinished first start
 //!    /lock             locked by the current run
 //!    /control.sock     requests of `trireme host`
 //!    /kubeconfig       user admin
 //!    /pki/             certificate authorities
-//!    /master-1/        data and certificates, per host
+//!    /master-1/        config file, data and certificates, per host
 //!    /logs/master-1.log
 //! ```
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::fs::DirEntry;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+
+use crate::machine::ports::{AGENT_PORT, API_PORT, CLIENT_PORT, PEER_PORT, url};
 
 /// Value of `kind` in `cluster.json`.
 const KIND: &str = "trireme-dev-cluster";
@@ -23,15 +27,8 @@ const KIND: &str = "trireme-dev-cluster";
 const FORMAT: u32 = 1;
 /// Name of the file with the cluster's plan.
 const CLUSTER_FILE: &str = "cluster.json";
-
-/// API server port of a master in its own namespace.
-pub(crate) const API_PORT: u16 = 6443;
-/// Port for etcd clients.
-pub(crate) const CLIENT_PORT: u16 = 2379;
-/// Port for other store members.
-pub(crate) const PEER_PORT: u16 = 2380;
-/// Port of a node's agent.
-pub(crate) const AGENT_PORT: u16 = 10250;
+/// Name of the marker of an unfinished first start.
+pub(super) const MARKER: &str = "creating";
 
 /// Plan of a cluster, persisted in `cluster.json`.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
@@ -78,17 +75,12 @@ pub(crate) struct Host {
 impl Host {
     /// HTTPS URL of the API server or agent.
     pub(crate) fn url(&self) -> String {
-        format!("https://{}:{}", self.ip, self.port)
+        url(self.ip, self.port)
     }
 
     /// URL for etcd clients.
     pub(crate) fn client_url(&self) -> String {
-        format!("https://{}:{}", self.ip, self.client_port)
-    }
-
-    /// URL for other store members.
-    pub(crate) fn peer_url(&self) -> String {
-        format!("https://{}:{}", self.ip, self.peer_port)
+        url(self.ip, self.client_port)
     }
 
     /// Address as an [`IpAddr`].
@@ -192,7 +184,9 @@ impl Dir {
                 return Err(error).context(format!("reading {}", self.path.display()));
             }
         };
-        let strange = entries.flatten().find(|entry| entry.file_name() != "lock");
+        let is_own =
+            |entry: &DirEntry| ["lock", MARKER].iter().any(|own| entry.file_name() == *own);
+        let strange = entries.flatten().find(|entry| !is_own(entry));
         match strange {
             None => Ok(()),
             Some(entry) => bail!(
@@ -284,12 +278,6 @@ impl Cluster {
     pub(crate) fn gateway(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 199, self.subnet, 1)
     }
-
-    /// Value of `--initial-cluster`.
-    pub(crate) fn initial_cluster(&self) -> String {
-        let all = self.masters().map(|host| format!("{}={}", host.name, host.peer_url()));
-        all.collect::<Vec<_>>().join(",")
-    }
 }
 
 #[cfg(test)]
@@ -319,7 +307,8 @@ mod tests {
 
     #[test]
     fn directories_with_other_files_are_rejected() {
-        let path = std::env::temp_dir().join(format!("trireme-layout-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let path = temporary.path().join("cluster");
         let dir = Dir::new(&path).expect("a path");
         assert!(dir.read().expect("nothing there").is_none());
         std::fs::create_dir_all(&path).expect("made");
@@ -339,6 +328,5 @@ mod tests {
                 .to_string()
                 .contains("contains other files")
         );
-        std::fs::remove_dir_all(path).expect("removed");
     }
 }

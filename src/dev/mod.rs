@@ -7,10 +7,10 @@ mod hosts;
 mod images;
 pub(crate) mod layout;
 mod load_balancer;
-mod pki;
 pub(crate) mod processes;
-pub(crate) mod readiness;
 pub(crate) mod requirements;
+mod services;
+mod startup;
 
 use anyhow::{Context, Result, bail};
 use nix::fcntl::{Flock, FlockArg};
@@ -26,6 +26,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::hosts::Hosts;
 use self::layout::{Cluster, Dir};
 use self::processes::Processes;
+use self::services::UserFlags;
+use self::startup::Startup;
 use crate::terminal::{self, Steps};
 
 /// Maximum number of masters: a larger quorum only slows writes.
@@ -100,11 +102,15 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         )
     })?;
     check_disk(&dir)?;
+    let processes = Processes::new(&dir);
+    let flags = UserFlags::new(master_flags(&args), &args.node_flag);
+    let startup = Startup::new(&dir, &cluster, &flags, &processes)?;
+    if fresh {
+        startup::mark_new(&dir)?;
+    }
     dir.write(&cluster)?;
-    pki::issue(&dir, &cluster)?;
-    steps.done("certificates and kubeconfig");
+    startup::discard_unfinished(&dir, &cluster)?;
     let shutdown = Shutdown::new();
-    let processes = Processes::new(&dir, &cluster, &flags(&args), &args.node_flag);
     if let Err(error) = images::import(&dir, &cluster, &args.import).await {
         cleanup::clean(&dir, Some(&cluster), hosts.as_deref()).await?;
         if fresh {
@@ -112,7 +118,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
         return Err(error);
     }
-    let started = start_hosts(&dir, &cluster, &args, hosts.clone(), &processes, &mut steps);
+    let started = Box::pin(start_hosts(&dir, &cluster, hosts.as_deref(), &startup, &mut steps));
     let outcome = tokio::select! {
         started = started => started,
         () = interrupted() => interrupted_error(),
@@ -137,29 +143,16 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 async fn start_hosts(
     dir: &Dir,
     cluster: &Cluster,
-    args: &Args,
-    hosts: Option<Arc<Hosts>>,
-    processes: &Arc<Processes>,
+    hosts: Option<&Hosts>,
+    startup: &Startup<'_>,
     steps: &mut Steps,
 ) -> Result<Duration> {
     if let Some(hosts) = hosts.filter(|_| cluster.namespaces) {
         hosts.build(cluster).await?;
         steps.done(format!("{} hosts on 10.199.{}.0/24", cluster.hosts.len(), cluster.subnet));
     }
-    for name in processes.names() {
-        processes.start(&name)?;
-    }
-    let ready = readiness::Readiness::new(dir, cluster, processes)?;
-    let (demo, masters) = tokio::join!(images::import_demo(dir, cluster), ready.masters());
-    masters?;
-    steps.done(format!("{} masters, API ready on each", cluster.masters().count()));
-    let api = steps.elapsed();
-    demo?;
-    if args.components.is_none() {
-        ready.nodes(cluster.nodes().count()).await?;
-        steps.done(format!("{} nodes Ready", cluster.nodes().count()));
-    }
-    Ok(api)
+    let (demo, api) = tokio::join!(images::import_demo(dir, cluster), startup.run(steps));
+    demo.and(api)
 }
 
 fn announce(dir: &Dir, steps: &Steps, api: Duration) {
@@ -285,7 +278,7 @@ fn check_disk(dir: &Dir) -> Result<()> {
 }
 
 /// Flags of all masters.
-fn flags(args: &Args) -> Vec<String> {
+fn master_flags(args: &Args) -> Vec<String> {
     let mut flags = vec![format!("--profile={}", args.profile)];
     flags.extend(args.components.iter().map(|list| format!("--components={list}")));
     if let Ok(log) = std::env::var("TRIREME_HOST_LOG") {

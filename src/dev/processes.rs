@@ -13,15 +13,12 @@ use std::time::Duration;
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use super::layout::{Cluster, Dir, Host, Role};
+use super::layout::Dir;
 
 /// Time for a process to stop after SIGTERM before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Name of the process that runs all simulated nodes.
 pub(crate) const FLEET: &str = "nodes";
-
-/// Flags of masters that also apply to nodes.
-const SHARED_FLAGS: [&str; 3] = ["--profile", "--log", "--service-cluster-ip-range"];
 
 /// State of a process in `state.json`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -53,34 +50,21 @@ pub(crate) struct Processes {
 }
 
 impl Processes {
-    /// Creates the processes of a cluster without starting them.
-    pub(crate) fn new(
-        dir: &Dir,
-        cluster: &Cluster,
-        flags: &[String],
-        node_flags: &[String],
-    ) -> Arc<Self> {
-        let of_nodes =
-            flags.iter().filter(|flag| SHARED_FLAGS.iter().any(|one| flag.starts_with(one)));
-        let of_nodes: Vec<String> = of_nodes.chain(node_flags).cloned().collect();
-        let mut all = BTreeMap::new();
-        let mut add = |name: &str, args: Vec<String>| {
-            let pid = watch::Sender::new(None);
-            all.insert(name.to_owned(), Process { args, pid, stopping: false, cut: false });
-        };
-        for host in &cluster.hosts {
-            match host.role {
-                Role::Master => add(&host.name, master(dir, cluster, host, flags)),
-                Role::Node if !cluster.simulated() => {
-                    add(&host.name, node(dir, cluster, host, &of_nodes));
-                }
-                Role::Node => {}
-            }
-        }
-        if cluster.simulated() && cluster.nodes().next().is_some() {
-            add(FLEET, fleet(dir, &of_nodes));
-        }
-        Arc::new(Self { dir: dir.clone(), all: Mutex::new(all), saving: Mutex::new(()) })
+    /// Creates an empty table.
+    pub(crate) fn new(dir: &Dir) -> Arc<Self> {
+        Arc::new(Self { dir: dir.clone(), all: Mutex::default(), saving: Mutex::new(()) })
+    }
+
+    /// Adds a process with its arguments and starts it.
+    pub(crate) fn add(self: &Arc<Self>, name: &str, args: Vec<String>) -> Result<()> {
+        let process = Process { args, pid: watch::Sender::new(None), stopping: false, cut: false };
+        self.all.lock().insert(name.to_owned(), process);
+        self.start(name).map(drop)
+    }
+
+    /// Whether a process was started and has exited.
+    pub(crate) fn has_exited(&self, name: &str) -> bool {
+        self.all.lock().get(name).is_some_and(|process| process.pid.borrow().is_none())
     }
 
     /// Names of all processes.
@@ -229,63 +213,4 @@ pub(crate) fn kill_stale(dir: &Dir) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn flag(name: &str, value: impl std::fmt::Display) -> String {
-    format!("--{name}={value}")
-}
-
-/// Command line of a master.
-fn master(dir: &Dir, cluster: &Cluster, host: &Host, flags: &[String]) -> Vec<String> {
-    let home = dir.host(&host.name);
-    let mut args = vec![
-        "server".to_owned(),
-        flag("name", &host.name),
-        flag("data-dir", home.join("data").display()),
-        flag("cert-dir", home.join("pki").display()),
-        flag("advertise-address", host.ip),
-        flag("bind-address", if cluster.namespaces { "0.0.0.0" } else { "127.0.0.1" }),
-        flag("secure-port", host.port),
-        flag("listen-client-urls", host.client_url()),
-        flag("listen-peer-urls", host.peer_url()),
-        flag("initial-cluster", cluster.initial_cluster()),
-    ];
-    args.extend(flags.iter().cloned());
-    args
-}
-
-/// Command line of a node.
-fn node(dir: &Dir, cluster: &Cluster, host: &Host, flags: &[String]) -> Vec<String> {
-    let home = dir.host(&host.name);
-    let mut args = vec![
-        "node".to_owned(),
-        flag("name", &host.name),
-        flag("node-ip", host.ip),
-        flag("port", host.port),
-        flag("root-dir", home.join("data").display()),
-        flag("kubelet-dir", home.join("kubelet").display()),
-        flag("run-dir", dir.run_dir().display()),
-        flag("cgroup-parent", format!("{}/{}", dir.cgroup(), host.name)),
-        flag("kubeconfig", home.join("kubelet.conf").display()),
-        flag("proxy-kubeconfig", home.join("proxy.conf").display()),
-        flag("cert-dir", home.join("pki").display()),
-        flag("container-runtime", &cluster.runtime),
-        // Disks of workstations are often nearly full, so a percentage would be too strict.
-        flag("eviction-hard", "nodefs.available<100Mi"),
-        // Imported images could not be pulled again.
-        flag("image-gc-high-threshold", 100),
-    ];
-    args.extend(flags.iter().cloned());
-    args
-}
-
-/// Command line of the process with all simulated nodes.
-fn fleet(dir: &Dir, flags: &[String]) -> Vec<String> {
-    let mut args = vec![
-        "node".to_owned(),
-        flag("fleet", dir.path().display()),
-        flag("container-runtime", "simulated"),
-    ];
-    args.extend(flags.iter().cloned());
-    args
 }

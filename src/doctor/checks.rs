@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{Finding, Purpose, millis};
-use crate::dev::layout::{AGENT_PORT, API_PORT, CLIENT_PORT, PEER_PORT};
 use crate::dev::requirements;
+use crate::machine::ports::{AGENT_PORT, API_PORT, CLIENT_PORT, PEER_PORT};
 use crate::machine::{address, files};
 
 /// A check.

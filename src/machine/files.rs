@@ -9,8 +9,7 @@ use std::path::{Path, PathBuf};
 pub(crate) const NODE_DIR: &str = "/var/lib/trireme/node";
 
 /// Directory of config files.
-const CONFIG_DIR: &str = "/etc/trireme";
-const PKI_DIR: &str = "/var/lib/trireme/pki";
+pub(super) const CONFIG_DIR: &str = "/etc/trireme";
 /// Directory of kubeconfigs, certificates, and the data of store and node.
 const STATE_DIR: &str = "/var/lib/trireme";
 
@@ -46,12 +45,22 @@ pub(crate) fn config(name: &str) -> PathBuf {
 
 /// Directory of certificates.
 pub(crate) fn pki() -> PathBuf {
-    PKI_DIR.into()
+    pki_in(&state())
+}
+
+/// Directory of certificates in a machine's state directory.
+pub(super) fn pki_in(state: &Path) -> PathBuf {
+    state.join("pki")
 }
 
 /// Path of a kubeconfig: `admin`, `kubelet`, `proxy` or `bootstrap-kubelet`.
 pub(crate) fn kubeconfig(name: &str) -> PathBuf {
-    Path::new(STATE_DIR).join(format!("{name}.conf"))
+    kubeconfig_in(&state(), name)
+}
+
+/// Path of a kubeconfig in a machine's state directory.
+pub(super) fn kubeconfig_in(state: &Path, name: &str) -> PathBuf {
+    state.join(format!("{name}.conf"))
 }
 
 /// Whether this machine is part of a cluster.
@@ -69,12 +78,16 @@ pub(crate) fn admin_kubeconfig(given: Option<PathBuf>) -> Result<PathBuf> {
     }
 }
 
-/// Writes flags of a command to its config file.
-pub(crate) fn write_flags(name: &str, flags: Map<String, Value>) -> Result<()> {
-    let command = name.trim_end_matches(".yaml");
+/// Values of a command's flags by name, as in a config file.
+pub(crate) type Flags = Map<String, Value>;
+
+/// Writes the flags of a command to its config file in a directory; returns the path.
+pub(crate) fn write_flags(dir: &Path, command: &str, flags: Flags) -> Result<PathBuf> {
     let text = serde_yaml_ng::to_string(&Value::Object(flags))?;
     let text = format!("# Flags of `trireme {command}`: see `trireme {command} --help`.\n{text}");
-    write(&config(name), text.as_bytes())
+    let path = dir.join(format!("{command}.yaml"));
+    write(&path, text.as_bytes())?;
+    Ok(path)
 }
 
 pub(super) fn write(path: &Path, text: &[u8]) -> Result<()> {

@@ -6,16 +6,13 @@ use serde_json::json;
 use std::{net::IpAddr, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::pki::{Authorities, MasterNames};
-use super::service::Service;
-use super::settings::{Member, Settings, api_url, peer_url};
-use super::{
-    address, files, installation,
-    join_string::create::{Masters, create},
-    readiness, uninstall,
-};
+use super::join_string::create::{Masters, create};
+use super::ports::Ports;
+use super::service::System;
+use super::settings::Settings;
+use super::setup::{InitialCluster, Machine};
+use super::{address, files, installation, uninstall};
 use crate::doctor::{self, Purpose};
-use crate::node::certificates::BOOTSTRAP_USER;
 use crate::terminal::{self, Output, Steps};
 
 /// Time to live of the printed join strings.
@@ -43,7 +40,7 @@ pub(crate) struct MachineFlags {
     name: Option<String>,
     /// IP address at which other machines reach this one [default: source address of the route to them].
     #[arg(long, value_name = "IP")]
-    pub advertise_address: Option<IpAddr>,
+    advertise_address: Option<IpAddr>,
     /// Additional names and IP addresses for the API server's certificate, such as those of a load balancer.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     tls_san: Vec<String>,
@@ -56,31 +53,17 @@ pub(crate) struct MachineFlags {
 }
 
 impl MachineFlags {
-    /// Name of this machine in the cluster.
-    pub(super) fn name(&self) -> Result<String> {
-        match &self.name {
-            Some(name) => Ok(name.clone()),
-            None => files::own_name(),
-        }
-    }
-
-    /// Advertised address of this machine.
-    pub(super) fn address(&self, other: Option<IpAddr>) -> Result<IpAddr> {
+    /// This machine. Its address defaults to the source address of the route to `other`.
+    pub(super) fn machine(&self, other: Option<IpAddr>) -> Result<Machine> {
         let address = self.advertise_address.or_else(|| address::source_address(other));
-        address.context("no route to other machines: set --advertise-address")
-    }
-
-    /// Names and addresses for the certificates of this master.
-    pub(super) fn master_names(&self, settings: &Settings, address: IpAddr) -> Result<MasterNames> {
-        let (ips, names): (Vec<&String>, Vec<&String>) =
-            self.tls_san.iter().partition(|name| name.parse::<IpAddr>().is_ok());
-        let ips = ips.into_iter().filter_map(|ip| ip.parse().ok());
-        Ok(MasterNames {
-            host: self.name()?,
-            addresses: [address].into_iter().chain(ips).collect(),
-            dns_names: names.into_iter().cloned().collect(),
-            services: settings.service_cluster_ip_range.into(),
-            domain: settings.cluster_domain.clone(),
+        Ok(Machine {
+            name: self.name.clone().map_or_else(files::own_name, Ok)?,
+            address: address.context("no route to other machines: set --advertise-address")?,
+            ports: Ports::default(),
+            tls_san: self.tls_san.clone(),
+            dir: files::state(),
+            runs_pods: !self.no_node,
+            services: Box::new(System),
         })
     }
 }
@@ -95,7 +78,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     doctor::preflight(Purpose { master: true, node: !args.machine.no_node }).await?;
     installation::prepare().await?;
     let created = tokio::select! {
-        created = create_cluster(&args) => created,
+        created = create_and_report(&args) => created,
         () = interrupted() => Err(anyhow::anyhow!("interrupted")),
     };
     if let Err(error) = created {
@@ -124,39 +107,43 @@ pub(super) async fn revert() {
     }
 }
 
-async fn create_cluster(args: &Args) -> Result<()> {
-    let mut steps = Steps::start();
-    let (name, address) = (args.machine.name()?, args.machine.address(None)?);
-    let pki = files::pki();
-    let authorities = Authorities::open(&pki)?;
-    authorities.issue_master(&pki, &args.machine.master_names(&args.settings, address)?)?;
-    authorities.issue_store_client(&pki.join("etcd"))?;
-    let servers = [("trireme".to_owned(), api_url(address))];
-    let kubeconfig = files::kubeconfig("admin");
-    authorities.write_kubeconfig(&kubeconfig, "admin", &["system:masters"], &servers)?;
+/// Makes a machine the first master of a new cluster; returns a client of its administrator, and its URL and authority
+/// for join strings.
+pub(crate) async fn create_cluster(
+    machine: &Machine,
+    settings: &Settings,
+    steps: &mut Steps,
+) -> Result<(Client, Masters)> {
+    let Machine { name, address, .. } = machine;
+    let authorities = machine.issue_master_certificates(settings, &[])?;
     steps.done("certificates");
-    let first = Member { name: name.clone(), peer_url: peer_url(address) };
-    args.settings.write_server(&name, address, &[first], "new")?;
-    Service::Server.start()?;
-    let client = Client::from_kubeconfig(&kubeconfig)?;
-    readiness::api(&client).await?;
-    args.settings.publish(&client).await?;
+    let members = vec![(name.clone(), machine.peer_url())];
+    machine.start_server(settings, &InitialCluster::New(members))?;
+    machine.until_api_ready().await?;
+    let client = Client::from_kubeconfig(machine.kubeconfig("admin"))?;
+    settings.publish(&client).await?;
     steps.done(format!("master {name} at {address}"));
-    if !args.machine.no_node {
-        let ca = authorities.cluster_pem();
-        start_node(&args.settings, &name, address, ca, &[api_url(address)], None)?;
-        readiness::node(&client, &name).await?;
+    let (urls, ca_pem) = (vec![machine.api_url()], authorities.cluster_pem());
+    if machine.runs_pods {
+        machine.bootstrap_node(settings, ca_pem, &urls, None).await?;
         steps.done(format!("node {name} Ready"));
     }
-    let ca_pem = authorities.cluster_pem().as_bytes().to_vec();
-    let masters = Masters { urls: vec![api_url(address)], ca_pem };
-    let server = create(&client, &masters, Some(&pki), JOIN_STRING_TTL).await?;
+    Ok((client, Masters { urls, ca_pem: ca_pem.as_bytes().to_vec() }))
+}
+
+/// Creates the cluster and prints how to use it and how to join it.
+async fn create_and_report(args: &Args) -> Result<()> {
+    let mut steps = Steps::start();
+    let machine = args.machine.machine(None)?;
+    let (client, masters) = create_cluster(&machine, &args.settings, &mut steps).await?;
+    let server = create(&client, &masters, Some(&machine.pki()), JOIN_STRING_TTL).await?;
     let node = create(&client, &masters, None, JOIN_STRING_TTL).await?;
     let (server, node) = (format!("trireme join {server}"), format!("trireme join {node}"));
+    let kubeconfig = machine.kubeconfig("admin");
     let kubeconfig = kubeconfig.display();
     match args.machine.output {
         Output::Json => terminal::line(serde_json::to_string_pretty(&json!({
-            "name": name, "address": address, "kubeconfig": kubeconfig.to_string(),
+            "name": machine.name, "address": machine.address, "kubeconfig": kubeconfig.to_string(),
             "join": {"server": server, "node": node},
         }))?),
         Output::Text => {
@@ -169,27 +156,4 @@ async fn create_cluster(args: &Args) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Starts the node service. Its certificates are requested with the token, or signed locally on a master.
-pub(super) fn start_node(
-    settings: &Settings,
-    name: &str,
-    address: IpAddr,
-    ca_pem: &str,
-    servers: &[String],
-    token: Option<String>,
-) -> Result<()> {
-    let bootstrap = files::kubeconfig("bootstrap-kubelet");
-    let contents = client::kubeconfig::Contents {
-        cluster: "trireme".to_owned(),
-        servers: servers.iter().map(|url| url.parse()).collect::<Result<_, _>>()?,
-        user: BOOTSTRAP_USER.to_owned(),
-        ca_pem: ca_pem.to_owned(),
-        identity: None,
-        token,
-    };
-    contents.write(&bootstrap)?;
-    settings.write_node(name, address, &bootstrap)?;
-    Service::Node.start()
 }

@@ -1,7 +1,6 @@
 //! `trireme join`: joins this machine to a cluster.
 
 use anyhow::{Context, Result, anyhow, bail};
-use api::bootstrap_token::Token;
 use client::{Client, Tls};
 use http::Method;
 use serde_json::json;
@@ -10,14 +9,15 @@ use std::{net::IpAddr, path::Path};
 use stdx::pki::public_key_hash;
 use tokio::time::Instant;
 
-use super::init::{MachineFlags, interrupted, revert, start_node};
+use super::init::{MachineFlags, interrupted, revert};
+use super::installation;
 use super::join_string::{JoinString, Role, create::CLUSTER_INFO};
-use super::pki::Authorities;
+use super::ports::{CLIENT_PORT, url};
 use super::service::Service;
-use super::settings::{Member, Settings, api_url, client_url, peer_url};
+use super::settings::Settings;
+use super::setup::{InitialCluster, Machine};
 use super::shared_certificates::SharedCertificates;
 use super::store_members::StoreMembers;
-use super::{files, installation, readiness};
 use crate::doctor::{self, Purpose};
 use crate::terminal::{self, Output, Steps};
 
@@ -48,6 +48,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     if args.server && string.role == Role::Node {
         bail!("--server needs a join string for masters; this one is for nodes");
     }
+    if args.machine.no_node && string.role == Role::Node {
+        bail!("--no-node applies only to masters");
+    }
     if !nix::unistd::geteuid().is_root() {
         bail!("`trireme join` must run as root");
     }
@@ -56,7 +59,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     installation::prepare().await?;
     let mut joined = Joined::default();
     let outcome = tokio::select! {
-        outcome = join(&args, &string, &mut joined) => outcome,
+        outcome = join_and_report(&args, string, &mut joined) => outcome,
         () = interrupted() => Err(anyhow!("interrupted")),
     };
     if let Err(error) = outcome {
@@ -75,7 +78,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 
 /// Store membership to revert if joining fails.
 #[derive(Default)]
-struct Joined {
+pub(crate) struct Joined {
     member: Option<(StoreMembers, u64)>,
 }
 
@@ -88,26 +91,27 @@ impl Joined {
     }
 }
 
-async fn join(args: &Args, string: &JoinString, joined: &mut Joined) -> Result<()> {
+/// A cluster whose certificate authority is trusted, and the credentials to join it.
+pub(crate) struct Discovered {
+    pub string: JoinString,
+    pub ca_pem: String,
+    /// URLs of its store for etcd clients.
+    pub store_urls: Vec<String>,
+}
+
+/// Joins the cluster and prints the result.
+async fn join_and_report(args: &Args, string: JoinString, joined: &mut Joined) -> Result<()> {
     let mut steps = Steps::start();
-    let ca = discover(string).await?;
-    let servers = string.servers.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>()?;
-    let client = Client::remote(client::Config {
-        servers,
-        tls: Tls::Pem { ca: ca.clone().into_bytes(), identity: None },
-        token: Some(string.token.clone()),
-        ..client::Config::default()
-    })?;
-    let settings = Settings::read(&client).await?;
+    let ca_pem = discover(&string).await?;
     steps.done("cluster found, certificate authority verified");
-    match string.role {
-        Role::Server => join_server(args, string, &client, &settings, joined, &mut steps).await?,
-        Role::Node => join_node(args, string, &ca, &settings, &mut steps).await?,
-    }
-    let name = args.machine.name()?;
+    let machine = args.machine.machine(addresses(&string).next())?;
+    let store_urls = addresses(&string).map(|address| url(address, CLIENT_PORT)).collect();
+    let cluster = Discovered { string, ca_pem, store_urls };
+    join(&machine, &cluster, joined, &mut steps).await?;
+    let name = machine.name;
     match args.machine.output {
         Output::Json => {
-            let role = serde_json::to_value(string.role)?;
+            let role = serde_json::to_value(cluster.string.role)?;
             terminal::line(serde_json::to_string_pretty(&json!({"name": name, "role": role}))?);
         }
         Output::Text => {
@@ -122,10 +126,7 @@ async fn discover(string: &JoinString) -> Result<String> {
     let servers = string.servers.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>()?;
     let config = client::Config { servers, tls: Tls::Unverified, ..client::Config::default() };
     let client = Client::remote(config)?;
-    let token: Token = string
-        .token
-        .parse()
-        .map_err(|_| anyhow!("the join string is incomplete: copy all of it"))?;
+    let token = string.bootstrap_token()?;
     let end = Instant::now() + SIGNATURE_TIMEOUT;
     let info = loop {
         let info = client.request(Method::GET, CLUSTER_INFO, None).await;
@@ -162,77 +163,64 @@ async fn discover(string: &JoinString) -> Result<String> {
     Ok(ca)
 }
 
-async fn join_server(
-    args: &Args,
-    string: &JoinString,
-    client: &Client,
-    settings: &Settings,
+/// Joins a machine in the role of the join string and waits until it is ready.
+pub(crate) async fn join(
+    machine: &Machine,
+    cluster: &Discovered,
     joined: &mut Joined,
     steps: &mut Steps,
 ) -> Result<()> {
-    let key =
-        string.key.as_deref().context("this join string has no encryption key for masters")?;
-    let token: Token = string
-        .token
-        .parse()
-        .map_err(|_| anyhow!("the join string is incomplete: copy all of it"))?;
-    let pki = files::pki();
-    SharedCertificates::fetch(client, &token, key).await?.write(&pki)?;
-    let (name, address) = (args.machine.name()?, args.machine.address(first_address(string))?);
-    let authorities = Authorities::open(&pki)?;
-    authorities.issue_master(&pki, &args.machine.master_names(settings, address)?)?;
-    authorities.issue_store_client(&pki.join("etcd"))?;
-    steps.done("certificates");
-    let others: Vec<String> = addresses(string).map(client_url).collect();
-    let mut store = StoreMembers::connect(&pki.join("etcd"), &others).await?;
-    let own_url = peer_url(address);
-    let (member, all) = store.add_learner(&own_url).await?;
-    joined.member = Some((store, member));
-    let mut members = vec![Member { name: name.clone(), peer_url: own_url }];
-    let known = all.into_iter().filter(|one| !one.name.is_empty());
-    members.extend(known.flat_map(|one| {
-        let name = one.name;
-        one.peer_urls.into_iter().map(move |peer_url| Member { name: name.clone(), peer_url })
-    }));
-    settings.write_server(&name, address, &members, "existing")?;
-    let own = ("trireme".to_owned(), api_url(address));
-    let others = string.servers.iter().enumerate();
-    let others = others.map(|(at, url)| (format!("trireme-{}", at + 2), url.clone()));
-    let servers: Vec<_> = std::iter::once(own).chain(others).collect();
-    let kubeconfig = files::kubeconfig("admin");
-    authorities.write_kubeconfig(&kubeconfig, "admin", &["system:masters"], &servers)?;
-    Service::Server.start()?;
-    if let Some((store, id)) = &mut joined.member {
-        store.promote(*id).await?;
-    }
-    steps.done("voting member of the store");
-    let own = Client::from_kubeconfig(&kubeconfig)?;
-    readiness::api(&own).await?;
-    steps.done(format!("master {name} at {address}"));
-    if !args.machine.no_node {
-        let urls: Vec<String> = servers.into_iter().map(|(_, url)| url).collect();
-        start_node(settings, &name, address, authorities.cluster_pem(), &urls, None)?;
-        readiness::node(&own, &name).await?;
-        steps.done(format!("node {name} Ready"));
+    let Discovered { string, ca_pem, .. } = cluster;
+    let client = Client::remote(client::Config {
+        servers: string.servers.iter().map(|url| url.parse()).collect::<Result<_, _>>()?,
+        tls: Tls::Pem { ca: ca_pem.clone().into_bytes(), identity: None },
+        token: Some(string.token.clone()),
+        ..client::Config::default()
+    })?;
+    let settings = Settings::read(&client).await?;
+    let (servers, token) = match string.role {
+        Role::Node => (string.servers.clone(), Some(string.token.clone())),
+        Role::Server => {
+            let key = string.key.as_deref();
+            let key = key.context("this join string has no encryption key for masters")?;
+            let shared =
+                SharedCertificates::fetch(&client, &string.bootstrap_token()?, key).await?;
+            shared.write(&machine.pki())?;
+            machine.issue_master_certificates(&settings, &string.servers)?;
+            steps.done("certificates");
+            join_store(machine, &settings, &cluster.store_urls, joined).await?;
+            steps.done("voting member of the store");
+            machine.until_api_ready().await?;
+            steps.done(format!("master {} at {}", machine.name, machine.address));
+            ([&[machine.api_url()], &string.servers[..]].concat(), None)
+        }
+    };
+    if machine.runs_pods {
+        machine.bootstrap_node(&settings, ca_pem, &servers, token).await?;
+        steps.done(format!("node {} Ready", machine.name));
     }
     Ok(())
 }
 
-async fn join_node(
-    args: &Args,
-    string: &JoinString,
-    ca: &str,
+/// Adds a master to the store as a learner, starts it, and promotes it once it has caught up.
+async fn join_store(
+    machine: &Machine,
     settings: &Settings,
-    steps: &mut Steps,
+    store_urls: &[String],
+    joined: &mut Joined,
 ) -> Result<()> {
-    if args.machine.no_node {
-        bail!("--no-node applies only to masters");
+    let mut store = StoreMembers::connect(&machine.pki().join("etcd"), store_urls).await?;
+    let (id, all) = store.add_learner(&machine.peer_url()).await?;
+    let (store, _) = joined.member.insert((store, id));
+    let mut members = vec![(machine.name.clone(), machine.peer_url())];
+    for member in all.into_iter().filter(|member| !member.name.is_empty()) {
+        members.extend(member.peer_urls.into_iter().map(|url| (member.name.clone(), url)));
     }
-    let (name, address) = (args.machine.name()?, args.machine.address(first_address(string))?);
-    start_node(settings, &name, address, ca, &string.servers, Some(string.token.clone()))?;
-    readiness::joined_node(&files::kubeconfig("kubelet"), &name).await?;
-    steps.done(format!("node {name} Ready"));
-    Ok(())
+    machine.start_server(settings, &InitialCluster::Existing(members))?;
+    tokio::select! {
+        promoted = store.promote(id) => promoted,
+        error = machine.exited(Service::Server) => Err(error),
+    }
 }
 
 /// Addresses of the masters in the join string.
@@ -241,8 +229,4 @@ fn addresses(string: &JoinString) -> impl Iterator<Item = IpAddr> {
         let url: url::Url = url.parse().ok()?;
         url.host_str()?.trim_matches(['[', ']']).parse().ok()
     })
-}
-
-fn first_address(string: &JoinString) -> Option<IpAddr> {
-    addresses(string).next()
 }

@@ -4,11 +4,14 @@
 pub(crate) mod create;
 
 use anyhow::{Context, Result, bail};
+use api::bootstrap_token::Token;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 
 /// Prefix of every join string; the digit is the version of the format.
 const PREFIX: &str = "trireme1.";
+/// Error for a join string that can't be decoded.
+const INCOMPLETE: &str = "the join string is incomplete: copy all of it";
 
 /// Role of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,13 +72,17 @@ impl std::str::FromStr for JoinString {
                 "a join string begins with {PREFIX}: copy the full output of `trireme token create --print-join-command`"
             );
         };
-        let damaged = "the join string is incomplete: copy all of it";
-        let bytes = URL_SAFE_NO_PAD.decode(code.trim_end_matches('=')).context(damaged)?;
-        serde_json::from_slice(&bytes).context(damaged)
+        let bytes = URL_SAFE_NO_PAD.decode(code.trim_end_matches('=')).context(INCOMPLETE)?;
+        serde_json::from_slice(&bytes).context(INCOMPLETE)
     }
 }
 
 impl JoinString {
+    /// The parsed token.
+    pub(crate) fn bootstrap_token(&self) -> Result<Token> {
+        self.token.parse().ok().context(INCOMPLETE)
+    }
+
     /// Fails if the token has expired.
     pub(crate) fn check(&self) -> Result<()> {
         let end = jiff::Timestamp::from_second(self.expires).unwrap_or_default();

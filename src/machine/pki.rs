@@ -101,6 +101,15 @@ impl Authorities {
         issue(&self.store, dir, "client", &client("admin", &[]))
     }
 
+    /// Writes a kubeconfig of the administrator.
+    pub(crate) fn write_admin_kubeconfig(
+        &self,
+        path: &Path,
+        servers: &[(String, String)],
+    ) -> Result<()> {
+        self.write_kubeconfig(path, "admin", &["system:masters"], servers)
+    }
+
     /// Writes a kubeconfig with a new client certificate. The first server is the current context.
     pub(crate) fn write_kubeconfig(
         &self,

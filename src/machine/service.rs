@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use super::files::{self, LOG_DIR, RUN_DIR};
+use super::files::{self, CONFIG_DIR, Flags, LOG_DIR, RUN_DIR};
 
 /// Exists if the machine was booted with systemd.
 const SYSTEMD: &str = "/run/systemd/system";
@@ -64,16 +64,49 @@ pub(super) fn is_any_running() -> bool {
     [Service::Server, Service::Node].into_iter().any(Service::is_running)
 }
 
-/// A service of this machine.
+/// Starts and observes the services of a machine.
+pub(crate) trait ServiceManager {
+    /// Writes the config file of a service and starts it.
+    fn start(&self, service: Service, flags: Flags) -> Result<()>;
+
+    /// Whether a service exited after it was started.
+    fn has_failed(&self, service: Service) -> bool;
+
+    /// Error message for a service that did not become ready.
+    fn failure(&self, service: Service) -> String;
+}
+
+/// Service manager of this machine.
+pub(super) struct System;
+
+impl ServiceManager for System {
+    fn start(&self, service: Service, flags: Flags) -> Result<()> {
+        files::write_flags(Path::new(CONFIG_DIR), service.command(), flags)?;
+        service.start()
+    }
+
+    fn has_failed(&self, service: Service) -> bool {
+        match Path::new(SYSTEMD).exists() {
+            true => service.query_unit("is-failed"),
+            false => !service.is_running(),
+        }
+    }
+
+    fn failure(&self, service: Service) -> String {
+        format!("the {service:?} service is not ready; see: {}", service.log_command())
+    }
+}
+
+/// A service of a machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Service {
+pub(crate) enum Service {
     Server,
     Node,
 }
 
 impl Service {
     /// Subcommand, which is also the name of the config file.
-    fn command(self) -> &'static str {
+    pub(crate) fn command(self) -> &'static str {
         match self {
             Self::Server => "server",
             Self::Node => "node",
@@ -103,7 +136,7 @@ impl Service {
     }
 
     /// Command that shows the log of the service.
-    pub(super) fn log_command(self) -> String {
+    fn log_command(self) -> String {
         if Path::new(SYSTEMD).exists() {
             format!("journalctl -u {}", self.unit())
         } else {
@@ -112,7 +145,7 @@ impl Service {
     }
 
     /// Starts the service, now and at boot.
-    pub(super) fn start(self) -> Result<()> {
+    fn start(self) -> Result<()> {
         let program = std::env::current_exe().context("finding the path of this program")?;
         if Path::new(SYSTEMD).exists() { self.enable(&program) } else { self.spawn(&program) }
     }
@@ -184,14 +217,6 @@ impl Service {
     /// Whether `init` or `join` set up this service.
     fn is_set_up(self) -> bool {
         files::config(&format!("{}.yaml", self.command())).exists()
-    }
-
-    /// Whether the service exited after it was started.
-    pub(super) fn has_failed(self) -> bool {
-        match Path::new(SYSTEMD).exists() {
-            true => self.query_unit("is-failed"),
-            false => !self.is_running(),
-        }
     }
 
     /// Whether the service is running.

@@ -6,10 +6,7 @@ use client::Client;
 use http::Method;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use std::{net::IpAddr, path::Path};
-
-use super::files;
+use serde_json::{Value, json};
 
 /// Path of the ConfigMaps.
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
@@ -57,53 +54,24 @@ mod as_text {
     }
 }
 
-/// A master as listed in `--initial-cluster`.
-pub(crate) struct Member {
-    pub name: String,
-    pub peer_url: String,
-}
-
 impl Settings {
-    /// Writes the config file of `trireme server`.
-    pub(crate) fn write_server(
-        &self,
-        name: &str,
-        address: IpAddr,
-        members: &[Member],
-        state: &str,
-    ) -> Result<()> {
-        let all: Vec<String> =
-            members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
-        let flags = json!({
-            "name": name,
-            "advertise-address": address,
-            "listen-client-urls": [client_url(address), "https://127.0.0.1:2379"],
-            "advertise-client-urls": client_url(address),
-            "listen-peer-urls": peer_url(address),
-            "initial-cluster": all.join(","),
-            "initial-cluster-state": state,
-            "cluster-cidr": self.cluster_cidr.to_string(),
-            "service-cluster-ip-range": self.service_cluster_ip_range.to_string(),
-            "service-account-issuer": format!("https://kubernetes.default.svc.{}", self.cluster_domain),
-            "cluster-domain": self.cluster_domain,
-            "profile": self.profile,
-            "disable": self.disable,
-        });
-        files::write_flags("server.yaml", object(flags))
+    /// Flags of `trireme server`.
+    pub(super) fn server_flags(&self) -> Value {
+        let mut flags = self.node_flags();
+        let issuer = format!("https://kubernetes.default.svc.{}", self.cluster_domain);
+        flags["service-account-issuer"] = json!(issuer);
+        flags["disable"] = json!(self.disable);
+        flags
     }
 
-    /// Writes the config file of `trireme node`.
-    pub(crate) fn write_node(&self, name: &str, address: IpAddr, bootstrap: &Path) -> Result<()> {
-        let flags = json!({
-            "bootstrap-kubeconfig": bootstrap,
-            "name": name,
-            "node-ip": address,
+    /// Flags of `trireme node`.
+    pub(super) fn node_flags(&self) -> Value {
+        json!({
             "cluster-cidr": self.cluster_cidr.to_string(),
             "service-cluster-ip-range": self.service_cluster_ip_range.to_string(),
             "cluster-domain": self.cluster_domain,
             "profile": self.profile,
-        });
-        files::write_flags("node.yaml", object(flags))
+        })
     }
 
     /// Stores the settings in the cluster for machines that join.
@@ -136,27 +104,5 @@ impl Settings {
         let map = map.context("reading the cluster's settings")?;
         let text = map["data"]["cluster.json"].as_str().unwrap_or_default();
         serde_json::from_str(text).with_context(|| format!("ConfigMap kube-system/{NAME}"))
-    }
-}
-
-/// URL of a master for etcd clients.
-pub(crate) fn client_url(address: IpAddr) -> String {
-    format!("https://{}", std::net::SocketAddr::new(address, 2379))
-}
-
-/// URL of a master for other store members.
-pub(crate) fn peer_url(address: IpAddr) -> String {
-    format!("https://{}", std::net::SocketAddr::new(address, 2380))
-}
-
-/// URL of a master's API server.
-pub(crate) fn api_url(address: IpAddr) -> String {
-    format!("https://{}", std::net::SocketAddr::new(address, 6443))
-}
-
-fn object(value: Value) -> Map<String, Value> {
-    match value {
-        Value::Object(map) => map,
-        _ => Map::new(),
     }
 }

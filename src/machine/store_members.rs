@@ -6,18 +6,23 @@ use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
 };
 use std::{path::Path, time::Duration};
+use stdx::backoff::Backoff;
+use tokio::time::Instant;
+use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 /// Timeout for connecting to a member, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay before a temporarily rejected membership change is retried.
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Back-off before a temporarily rejected membership change is retried.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(20));
 /// Timeout of a membership change: the store accepts one learner at a time, so another join may have to finish first.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(120);
 
+type Client = ClusterClient<Channel>;
+
 /// Membership client of a store.
 pub(crate) struct StoreMembers {
-    client: ClusterClient<Channel>,
+    client: Client,
 }
 
 impl StoreMembers {
@@ -61,47 +66,59 @@ impl StoreMembers {
             self.remove(known.id).await?;
         }
         let request = MemberAddRequest { peer_urls: vec![peer_url.to_owned()], is_learner: true };
-        let added = retry(async || self.client.clone().member_add(request.clone()).await);
-        let added = added.await.context("adding this machine to the store")?;
-        let id = added.member.context("no member in the response")?.id;
-        Ok((id, added.members))
+        let own =
+            |all: &[Member]| all.iter().find(|one| one.peer_urls == [peer_url]).map(|one| one.id);
+        let add = async |mut client: Client| client.member_add(request.clone()).await.map(drop);
+        let added = self.change(add, |all| own(all).is_some()).await;
+        let all = added.context("adding this machine to the store")?;
+        Ok((own(&all).context("this machine was removed from the store again")?, all))
     }
 
     /// Promotes a learner to a voting member once it has caught up.
     pub(crate) async fn promote(&mut self, id: u64) -> Result<()> {
-        let promoted =
-            retry(async || self.client.clone().member_promote(MemberPromoteRequest { id }).await);
-        promoted.await.map(drop).context("promoting this machine to a voting member of the store")
+        let promote = async |mut client: Client| {
+            client.member_promote(MemberPromoteRequest { id }).await.map(drop)
+        };
+        let is_voter = |all: &[Member]| all.iter().any(|one| one.id == id && !one.is_learner);
+        let promoted = self.change(promote, is_voter).await;
+        promoted.map(drop).context("promoting this machine to a voting member of the store")
     }
 
     /// Removes a member. The store temporarily rejects this after a recent promotion.
     pub(crate) async fn remove(&mut self, id: u64) -> Result<()> {
-        let removed =
-            retry(async || self.client.clone().member_remove(MemberRemoveRequest { id }).await);
-        removed.await.map(drop)
-    }
-}
-
-/// Retries a request while the store rejects it temporarily: another learner exists, the learner lags behind, or
-/// there is no leader.
-async fn retry<T>(
-    mut request: impl AsyncFnMut() -> Result<tonic::Response<T>, tonic::Status>,
-) -> Result<T> {
-    let end = tokio::time::Instant::now() + MEMBERSHIP_TIMEOUT;
-    loop {
-        let status = match request().await {
-            Ok(answer) => return Ok(answer.into_inner()),
-            Err(status) => status,
+        let remove = async |mut client: Client| {
+            client.member_remove(MemberRemoveRequest { id }).await.map(drop)
         };
-        let is_temporary = matches!(
-            status.code(),
-            tonic::Code::FailedPrecondition
-                | tonic::Code::Unavailable
-                | tonic::Code::DeadlineExceeded
-        );
-        if !is_temporary || tokio::time::Instant::now() > end {
-            return Err(status.into());
+        self.change(remove, |all| all.iter().all(|one| one.id != id)).await.map(drop)
+    }
+
+    /// Sends a request until the member list shows its change; returns the list. The list decides, because a request
+    /// that failed may have taken effect, and its retry would be rejected.
+    ///
+    /// The store rejects changes temporarily while another learner exists, the learner lags behind, or there is no
+    /// leader.
+    async fn change(
+        &mut self,
+        request: impl AsyncFn(Client) -> Result<(), tonic::Status>,
+        is_done: impl Fn(&[Member]) -> bool,
+    ) -> Result<Vec<Member>> {
+        let end = Instant::now() + MEMBERSHIP_TIMEOUT;
+        let mut backoff = RETRY_BACKOFF;
+        loop {
+            let outcome = request(self.client.clone()).await;
+            let status = match (outcome, self.known().await) {
+                (_, Ok(members)) if is_done(&members) => return Ok(members),
+                (Ok(()), members) => return members,
+                (Err(status), _) => status,
+            };
+            let is_temporary = matches!(
+                status.code(),
+                Code::FailedPrecondition | Code::Unavailable | Code::DeadlineExceeded
+            );
+            if !is_temporary || Instant::now() > end {
+                return Err(status.into());
+            }
+            backoff.sleep().await;
         }
-        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

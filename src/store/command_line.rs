@@ -297,12 +297,12 @@ mod tests {
 
     #[test]
     fn a_config_file_replaces_all_flags() {
-        let path = std::env::temp_dir().join(format!("trireme-etcd-{}", std::process::id()));
+        let temporary = tempfile::tempdir().expect("a directory");
+        let path = temporary.path().join("etcd.yaml");
         std::fs::write(&path, "name: a\nsnapshot-count: 5\n").expect("written");
         let args = ["trireme", "store", "--name=b", "--config-file"].map(OsString::from);
-        let args = args.into_iter().chain([path.clone().into_os_string()]).collect();
+        let args = args.into_iter().chain([path.into_os_string()]).collect();
         let prepared = prepare(args).expect("fine");
-        std::fs::remove_file(path).expect("there");
         assert!(!prepared.uses_environment);
         assert_eq!(prepared.args, ["trireme", "store", "--name=a"]);
     }

@@ -1,4 +1,4 @@
-//! `trireme dev`: restarts, clean-up, and rejection of invalid input.
+//! `trireme dev`: joining, restarts, clean-up, and rejection of invalid input.
 
 use anyhow::{Context, Result};
 use harness::{Cluster, Kubectl, Options, SharedCluster, WAIT_TIMEOUT, binary, until};
@@ -9,11 +9,15 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
     SeccompRule,
 };
+use std::collections::BTreeSet;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use suite::SLEEP;
 use suite::namespace::Namespace;
 use suite::web;
+use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
@@ -37,9 +41,11 @@ fn leftovers(dir: &Path) -> Vec<String> {
     found
 }
 
-/// Path for a data directory that doesn't exist yet.
-fn new_dir(name: &str) -> PathBuf {
-    std::env::temp_dir().join(format!("trireme-{name}-{}", std::process::id()))
+/// Path that doesn't exist yet, in a temporary directory that lives as long as the returned handle.
+fn new_path() -> Result<(TempDir, PathBuf)> {
+    let parent = tempfile::Builder::new().permissions(Permissions::from_mode(0o755)).tempdir()?;
+    let path = parent.path().join("cluster");
+    Ok((parent, path))
 }
 
 /// Runs `trireme dev`, which must fail before it is ready; returns its stderr.
@@ -72,6 +78,61 @@ async fn restart_keeps_objects_and_cleans_up_after_a_crash() -> Result<()> {
     cluster.stop().await?;
     assert_eq!(leftovers(cluster.dir()), Vec::<String>::new(), "after a crash and a restart");
     Ok(())
+}
+
+/// Signer and requesting user, without a token's ID, of each certificate signing request.
+async fn certificate_requests(cluster: &Cluster) -> Result<Vec<String>> {
+    let columns = "--output=custom-columns=:spec.signerName,:spec.username";
+    let table = cluster.kubectl().stdout(&["get", "csr", "--no-headers", columns]).await?;
+    let row = |line: &str| {
+        let line = line.split_whitespace().collect::<Vec<_>>().join(" ");
+        line.split_inclusive("system:bootstrap").next().unwrap_or_default().to_owned()
+    };
+    Ok(table.lines().map(row).collect::<BTreeSet<_>>().into_iter().collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hosts_join_with_bootstrap_tokens_that_are_deleted_afterwards() -> Result<()> {
+    let mut cluster = Cluster::start(Options { nodes: 1, ..Options::default() }).await?;
+    let expected = [
+        "kubernetes.io/kube-apiserver-client system:node:node-1",
+        "kubernetes.io/kube-apiserver-client-kubelet system:bootstrap",
+        "kubernetes.io/kubelet-serving system:node:node-1",
+    ];
+    assert_eq!(certificate_requests(&cluster).await?, expected);
+    for (master, state) in [("master-1", "new"), ("master-2", "existing"), ("master-3", "existing")]
+    {
+        let flags = std::fs::read_to_string(cluster.dir().join(master).join("server.yaml"))?;
+        assert!(flags.contains(&format!("initial-cluster-state: {state}")), "{master}: {flags}");
+    }
+    until("the tokens and the keys for new masters are deleted", || async {
+        let secrets = cluster.kubectl().stdout(&["get", "secrets", "-A", "-o", "name"]).await;
+        secrets.is_ok_and(|secrets| secrets.is_empty())
+    })
+    .await;
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_without_bootstrap_tokens_starts_without_joining() -> Result<()> {
+    let flags = vec!["--server-flag=--enable-bootstrap-token-auth=false".to_owned()];
+    let mut cluster = Cluster::start(Options { nodes: 1, flags, ..Options::default() }).await?;
+    assert_eq!(certificate_requests(&cluster).await?, Vec::<String>::new());
+    cluster.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_that_failed_is_repeated() -> Result<()> {
+    let mut cluster = Cluster::start(Options { nodes: 1, ..Options::default() }).await?;
+    cluster.stop().await?;
+    std::fs::remove_dir_all(cluster.dir())?;
+    // The node fails while the masters are joining.
+    let error = rejected(cluster.dir(), &["--nodes=1", "--node-flag=--max-pods=many"]).await?;
+    assert!(error.contains("node-1 exited during startup: error: invalid value"), "{error}");
+    cluster.boot().await?;
+    assert_eq!(certificate_requests(&cluster).await?.len(), 3);
+    assert_eq!(cluster.status().await?["members"].as_array().map(Vec::len), Some(3));
+    cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +176,7 @@ async fn invalid_manifests_are_rejected_with_their_field() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_flags_are_rejected_before_anything_is_created() -> Result<()> {
-    let dir = new_dir("flags");
+    let (_parent, dir) = new_path()?;
     for (flag, message) in [
         ("--masters=2", "use 1, 3, 5 or 7"),
         ("--masters=0", "use 1, 3, 5 or 7"),
@@ -135,7 +196,8 @@ async fn invalid_flags_are_rejected_before_anything_is_created() -> Result<()> {
 async fn api_port_in_use_is_rejected() -> Result<()> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let port = format!("--api-port={}", listener.local_addr()?.port());
-    let data = format!("--data-dir={}", new_dir("port").display());
+    let (_parent, dir) = new_path()?;
+    let data = format!("--data-dir={}", dir.display());
     let mut command = Command::new(binary());
     command.args(["dev", "--runtime=simulated", &port, &data]).kill_on_drop(true);
     let error = failed(command).await?;
@@ -150,12 +212,10 @@ async fn directory_with_other_contents_is_rejected() -> Result<()> {
         ("notes.txt", "some notes", "contains other files"),
         ("cluster.json", newer, "newer trireme"),
     ] {
-        let dir = new_dir("contents");
+        let (_parent, dir) = new_path()?;
         std::fs::create_dir_all(&dir)?;
         std::fs::write(dir.join(file), text)?;
-        let error = rejected(&dir, &["--runtime=simulated"]).await;
-        std::fs::remove_dir_all(&dir)?;
-        let error = error?;
+        let error = rejected(&dir, &["--runtime=simulated"]).await?;
         assert!(error.contains(message), "{file}: {error}");
     }
     let error = rejected(Path::new("/proc/trireme"), &["--runtime=simulated"]).await?;
@@ -164,38 +224,36 @@ async fn directory_with_other_contents_is_rejected() -> Result<()> {
 }
 
 /// A mounted tmpfs; it is unmounted when this is dropped.
-struct Disk(PathBuf);
+struct Disk(TempDir);
 
 impl Disk {
-    fn mount(name: &str, options: &str, flags: MsFlags) -> Result<Self> {
-        let dir = new_dir(name);
-        std::fs::create_dir_all(&dir)?;
-        mount(Some("tmpfs"), &dir, Some("tmpfs"), flags, Some(options))?;
+    fn mount(options: &str, flags: MsFlags) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        mount(Some("tmpfs"), dir.path(), Some("tmpfs"), flags, Some(options))?;
         Ok(Self(dir))
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        let _ = umount2(&self.0, MntFlags::MNT_DETACH);
-        let _ = std::fs::remove_dir(&self.0);
+        let _ = umount2(self.0.path(), MntFlags::MNT_DETACH);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_or_read_only_disk_is_rejected() -> Result<()> {
-    let small = Disk::mount("small", "size=32m", MsFlags::empty())?;
-    let error = rejected(&small.0.join("t"), &["--runtime=simulated"]).await?;
+    let small = Disk::mount("size=32m", MsFlags::empty())?;
+    let error = rejected(&small.0.path().join("t"), &["--runtime=simulated"]).await?;
     assert!(error.contains("MiB left"), "{error}");
-    let read_only = Disk::mount("read-only", "size=512m", MsFlags::MS_RDONLY)?;
-    let error = rejected(&read_only.0.join("t"), &["--runtime=simulated"]).await?;
+    let read_only = Disk::mount("size=512m", MsFlags::MS_RDONLY)?;
+    let error = rejected(&read_only.0.path().join("t"), &["--runtime=simulated"]).await?;
     assert!(error.contains("on a writable disk"), "{error}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_runc_is_reported() -> Result<()> {
-    let dir = new_dir("no-runc");
+    let (_parent, dir) = new_path()?;
     let mut command = Command::new(binary());
     command.args(["dev", "--runtime=oci", "--api-port=0"]).kill_on_drop(true);
     command.arg(format!("--data-dir={}", dir.display())).env("PATH", "/nowhere");
@@ -226,7 +284,7 @@ fn deny_nftables() -> Result<()> {
 
 #[test]
 fn missing_nftables_is_reported() -> Result<()> {
-    let dir = new_dir("no-nftables");
+    let (_parent, dir) = new_path()?;
     let mut dev = std::process::Command::new(binary());
     dev.args(["dev", "--runtime=oci", "--masters=1", "--nodes=1", "--api-port=0"])
         .arg(format!("--data-dir={}", dir.display()));
@@ -245,13 +303,11 @@ fn missing_nftables_is_reported() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_image_archive_is_reported_and_the_cluster_removed() -> Result<()> {
-    let dir = new_dir("archive");
+    let (_parent, dir) = new_path()?;
     let archive = dir.with_extension("tar");
     std::fs::write(&archive, vec![7; 4096])?;
     let import = format!("--import={}", archive.display());
-    let error = rejected(&dir, &[&import, "--masters=1", "--nodes=1"]).await;
-    std::fs::remove_file(&archive)?;
-    let error = error?;
+    let error = rejected(&dir, &[&import, "--masters=1", "--nodes=1"]).await?;
     assert!(error.contains("importing") && error.contains(&*archive.to_string_lossy()), "{error}");
     assert!(!dir.exists(), "{error}");
     Ok(())
@@ -261,7 +317,7 @@ async fn invalid_image_archive_is_reported_and_the_cluster_removed() -> Result<(
 async fn unprivileged_user_gets_simulated_nodes_and_a_note() -> Result<()> {
     /// Debian's unprivileged user.
     const UID: u32 = 65534;
-    let home = new_dir("unprivileged");
+    let (_parent, home) = new_path()?;
     std::fs::create_dir_all(&home)?;
     let program = home.join("trireme");
     // Copied by another process: a child that is forked while this process writes the file would keep it busy.
@@ -285,7 +341,6 @@ async fn unprivileged_user_gets_simulated_nodes_and_a_note() -> Result<()> {
     let pid = Pid::from_raw(i32::try_from(dev.id().context("a process ID")?)?);
     kill(pid, Signal::SIGTERM)?;
     let output = tokio::time::timeout(WAIT_TIMEOUT, dev.wait_with_output()).await??;
-    std::fs::remove_dir_all(&home)?;
     let note = String::from_utf8_lossy(&output.stderr);
     assert!(line.starts_with("ready in"), "{line}");
     assert_eq!(nodes?.lines().count(), 2);
@@ -295,7 +350,7 @@ async fn unprivileged_user_gets_simulated_nodes_and_a_note() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ready_services_notify_systemd_but_containers_do_not() -> Result<()> {
-    let path = new_dir("notify");
+    let (_parent, path) = new_path()?;
     let socket = tokio::net::UnixDatagram::bind(&path)?;
     let notify_socket = Some(path.clone());
     let options = Options { masters: 1, nodes: 1, notify_socket, ..Options::default() };
@@ -309,6 +364,5 @@ async fn ready_services_notify_systemd_but_containers_do_not() -> Result<()> {
     let ns = Namespace::create(&cluster, "notify").await?;
     ns.run("pod", SLEEP).await?;
     ns.until_ready("pod").await;
-    cluster.stop().await?;
-    Ok(std::fs::remove_file(path)?)
+    cluster.stop().await
 }

@@ -1,0 +1,219 @@
+//! Starts the hosts of a dev cluster.
+//!
+//! At the first start, master-1 goes through `trireme init` and all other hosts through `trireme join` at once, with
+//! bootstrap tokens and certificate requests. Only the discovery of the authority is left out, as its file is at hand.
+//! Simulated nodes are not machines: they share a process and get their certificates directly from the authority.
+//!
+//! Later starts issue all certificates directly, so that a cluster resumes after any pause, and start all services at
+//! once. So does a first start with flags that keep machines from joining, such as one without the controllers.
+
+use anyhow::{Context, Result};
+use clap::{Args, FromArgMatches};
+use client::Client;
+use futures::future::try_join_all;
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::layout::{Cluster, Dir, Host, MARKER, Role};
+use super::processes::Processes;
+use super::services::{HostProcess, UserFlags};
+use crate::machine::join::{Discovered, Joined, join};
+use crate::machine::join_string::create::{Masters, create};
+use crate::machine::pki::{Authorities, share};
+use crate::machine::ports::{Ports, url};
+use crate::machine::settings::Settings;
+use crate::machine::setup::{InitialCluster, Machine};
+use crate::terminal::Steps;
+use crate::{machine, token};
+
+/// Time to live of the bootstrap tokens, which are deleted once the hosts have joined.
+const TOKEN_TTL: Duration = Duration::from_secs(3600);
+
+/// The hosts of a cluster as machines.
+pub(super) struct Startup<'a> {
+    dir: &'a Dir,
+    cluster: &'a Cluster,
+    settings: Settings,
+    masters: Vec<Machine>,
+    nodes: Vec<Machine>,
+    flags: &'a UserFlags,
+}
+
+/// Records that the cluster of a directory has yet to be created.
+pub(super) fn mark_new(dir: &Dir) -> Result<()> {
+    stdx::pki::write_public(&dir.file(MARKER), b"")
+        .with_context(|| format!("writing to {}", dir.path().display()))
+}
+
+/// Deletes the hosts' directories of an unfinished first start, which is then repeated.
+pub(super) fn discard_unfinished(dir: &Dir, cluster: &Cluster) -> Result<()> {
+    if !dir.file(MARKER).exists() {
+        return Ok(());
+    }
+    for home in cluster.hosts.iter().map(|host| dir.host(&host.name)).filter(|home| home.exists()) {
+        std::fs::remove_dir_all(&home).with_context(|| format!("removing {}", home.display()))?;
+    }
+    Ok(())
+}
+
+impl<'a> Startup<'a> {
+    pub(super) fn new(
+        dir: &'a Dir,
+        cluster: &'a Cluster,
+        flags: &'a UserFlags,
+        processes: &Arc<Processes>,
+    ) -> Result<Self> {
+        let machine = |host: &Host| Machine {
+            name: host.name.clone(),
+            address: host.addr(),
+            ports: Ports { api: host.port, client: host.client_port, peer: host.peer_port },
+            tls_san: vec![cluster.gateway().to_string()],
+            dir: dir.host(&host.name),
+            runs_pods: host.role == Role::Node,
+            services: Box::new(HostProcess::new(dir, cluster, host, flags, processes)),
+        };
+        let command = Settings::augment_args(clap::Command::new("--server-flag"));
+        let command = command.no_binary_name(true).args_override_self(true);
+        Ok(Self {
+            dir,
+            cluster,
+            settings: Settings::from_arg_matches(&command.try_get_matches_from(flags.settings())?)?,
+            masters: cluster.masters().map(machine).collect(),
+            nodes: cluster.nodes().map(machine).collect(),
+            flags,
+        })
+    }
+
+    /// Starts all hosts and waits until they are ready; returns the time until every API server was.
+    pub(super) async fn run(&self, steps: &mut Steps) -> Result<Duration> {
+        let marker = self.dir.file(MARKER);
+        if !marker.exists() {
+            return self.start_all(steps).await;
+        }
+        let api = if self.flags.allow_joining() {
+            self.init_and_join(steps).await?
+        } else {
+            self.start_all(steps).await?
+        };
+        // Synced, because a marker that came back after a power loss would discard the user's data.
+        std::fs::remove_file(&marker)
+            .and_then(|()| File::open(self.dir.path())?.sync_all())
+            .with_context(|| format!("removing {}", marker.display()))?;
+        Ok(api)
+    }
+
+    async fn init_and_join(&self, steps: &mut Steps) -> Result<Duration> {
+        let (first, others) = self.masters.split_first().context("the cluster has no masters")?;
+        let (client, masters) =
+            machine::init::create_cluster(first, &self.settings, &mut Steps::quiet()).await?;
+        share(&first.pki(), &self.dir.file("pki"))?;
+        let authorities = self.issue_user_certificates()?;
+        steps.done(format!("init: {}", first.name));
+        let all = Masters {
+            urls: self.masters.iter().map(Machine::api_url).collect(),
+            ca_pem: masters.ca_pem.clone(),
+        };
+        let join_masters = async {
+            self.join_all(others, &client, &masters, Some(&first.pki())).await?;
+            steps.done(format!("{} masters, API ready on each", self.masters.len()));
+            Ok(steps.elapsed())
+        };
+        let join_nodes = async {
+            if self.cluster.simulated() {
+                return self.start_nodes(&authorities).await;
+            }
+            self.join_all(&self.nodes, &client, &all, None).await
+        };
+        let (api, ()) = tokio::try_join!(join_masters, join_nodes)?;
+        self.nodes_done(steps);
+        Ok(api)
+    }
+
+    /// Joins machines with one join string: as masters if `pki` names the authorities' directory, else as nodes.
+    async fn join_all(
+        &self,
+        machines: &[Machine],
+        client: &Client,
+        masters: &Masters,
+        pki: Option<&Path>,
+    ) -> Result<()> {
+        if machines.is_empty() {
+            return Ok(());
+        }
+        let cluster = Discovered {
+            string: create(client, masters, pki, TOKEN_TTL).await?,
+            ca_pem: String::from_utf8(masters.ca_pem.clone())?,
+            store_urls: self.cluster.masters().map(Host::client_url).collect(),
+        };
+        let joins = machines.iter().map(async |machine| {
+            let (mut joined, mut steps) = (Joined::default(), Steps::quiet());
+            Box::pin(join(machine, &cluster, &mut joined, &mut steps)).await
+        });
+        try_join_all(joins).await?;
+        token::revoke(client, &cluster.string.bootstrap_token()?.id).await
+    }
+
+    async fn start_all(&self, steps: &mut Steps) -> Result<Duration> {
+        let authorities = self.issue_user_certificates()?;
+        let members = self.masters.iter().map(|one| (one.name.clone(), one.peer_url()));
+        // Only a member without data reads this.
+        let members = InitialCluster::New(members.collect());
+        for master in &self.masters {
+            share(&self.dir.file("pki"), &master.pki())?;
+            master.issue_master_certificates(&self.settings, &[])?;
+            master.start_server(&self.settings, &members)?;
+        }
+        let masters = async {
+            try_join_all(self.masters.iter().map(Machine::until_api_ready)).await?;
+            steps.done(format!("{} masters, API ready on each", self.masters.len()));
+            Ok(steps.elapsed())
+        };
+        let (api, ()) = tokio::try_join!(masters, self.start_nodes(&authorities))?;
+        self.nodes_done(steps);
+        Ok(api)
+    }
+
+    /// Issues the certificates of all nodes directly, starts the nodes and waits until they are Ready.
+    async fn start_nodes(&self, authorities: &Authorities) -> Result<()> {
+        let servers = self.servers();
+        for node in &self.nodes {
+            authorities.issue_node(&node.pki(), &node.name, node.address)?;
+            let (agent, proxy) = (node.kubeconfig("kubelet"), node.kubeconfig("proxy"));
+            let user = format!("system:node:{}", node.name);
+            authorities.write_kubeconfig(&agent, &user, &["system:nodes"], &servers)?;
+            authorities.write_kubeconfig(&proxy, "system:kube-proxy", &[], &servers)?;
+        }
+        let processes = if self.cluster.simulated() { 1 } else { self.nodes.len() };
+        self.nodes.iter().take(processes).try_for_each(|node| node.start_node(&self.settings))?;
+        if self.flags.has_controllers() {
+            let client = Client::from_kubeconfig(self.masters[0].kubeconfig("admin"))?;
+            for node in &self.nodes {
+                node.until_node_ready(&client).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn nodes_done(&self, steps: &mut Steps) {
+        if self.flags.has_controllers() {
+            steps.done(format!("{} nodes Ready", self.nodes.len()));
+        }
+    }
+
+    /// Writes the user's kubeconfig and client certificate for the store.
+    fn issue_user_certificates(&self) -> Result<Authorities> {
+        let authorities = Authorities::open(&self.dir.file("pki"))?;
+        let front = ("trireme".to_owned(), url([127, 0, 0, 1], self.cluster.front));
+        let servers = [vec![front], self.servers()].concat();
+        authorities.write_admin_kubeconfig(&self.dir.file("kubeconfig"), &servers)?;
+        authorities.issue_store_client(&self.dir.file("pki/etcd"))?;
+        Ok(authorities)
+    }
+
+    /// Name and URL of every master.
+    fn servers(&self) -> Vec<(String, String)> {
+        self.masters.iter().map(|master| (master.name.clone(), master.api_url())).collect()
+    }
+}

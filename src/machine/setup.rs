@@ -1,0 +1,218 @@
+//! A machine that is being set up: its certificates, the flags of its services, and their start.
+//!
+//! `init`, `join` and `dev` share these steps. They differ only in the [`ServiceManager`]: systemd on a real machine,
+//! child processes in a dev cluster.
+
+use anyhow::{Result, anyhow};
+use client::Client;
+use k8s_openapi::api::core::v1::Node;
+use serde_json::{Value, json};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::files::{self, Flags};
+use super::pki::{Authorities, MasterNames};
+use super::ports::{Ports, url};
+use super::service::{Service, ServiceManager};
+use super::settings::Settings;
+use crate::node::certificates::{BOOTSTRAP_USER, has_serving_certificate};
+
+/// Timeout for a service to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Interval between two checks of readiness.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval between two checks whether a service has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Identity, directory and service manager of a machine.
+pub(crate) struct Machine {
+    /// Name in the cluster.
+    pub name: String,
+    /// Address at which other machines reach this one.
+    pub address: IpAddr,
+    pub ports: Ports,
+    /// Additional names and IP addresses for the certificates of a master.
+    pub tls_san: Vec<String>,
+    /// Directory of the kubeconfigs, with the certificates in `pki`.
+    pub dir: PathBuf,
+    /// Whether a master is also a node.
+    pub runs_pods: bool,
+    pub services: Box<dyn ServiceManager>,
+}
+
+/// Store members that a master starts with, as names and peer URLs.
+pub(crate) enum InitialCluster {
+    /// Members of a new cluster.
+    New(Vec<(String, String)>),
+    /// Members of a running cluster, to which this master was added.
+    Existing(Vec<(String, String)>),
+}
+
+impl Machine {
+    /// Directory of certificates.
+    pub(crate) fn pki(&self) -> PathBuf {
+        files::pki_in(&self.dir)
+    }
+
+    /// Path of a kubeconfig: `admin`, `kubelet`, `proxy` or `bootstrap-kubelet`.
+    pub(crate) fn kubeconfig(&self, name: &str) -> PathBuf {
+        files::kubeconfig_in(&self.dir, name)
+    }
+
+    pub(crate) fn api_url(&self) -> String {
+        url(self.address, self.ports.api)
+    }
+
+    pub(crate) fn peer_url(&self) -> String {
+        url(self.address, self.ports.peer)
+    }
+
+    /// Issues the certificates of a master and its administrator's kubeconfig, in which the other masters follow this
+    /// one. Authorities that are not in [`pki`](Self::pki) yet are created.
+    pub(crate) fn issue_master_certificates(
+        &self,
+        settings: &Settings,
+        other_masters: &[String],
+    ) -> Result<Authorities> {
+        let (ips, dns_names): (Vec<String>, Vec<String>) =
+            self.tls_san.iter().cloned().partition(|name| name.parse::<IpAddr>().is_ok());
+        let ips = ips.iter().filter_map(|ip| ip.parse().ok());
+        let names = MasterNames {
+            host: self.name.clone(),
+            addresses: [self.address].into_iter().chain(ips).collect(),
+            dns_names,
+            services: settings.service_cluster_ip_range.into(),
+            domain: settings.cluster_domain.clone(),
+        };
+        let authorities = Authorities::open(&self.pki())?;
+        authorities.issue_master(&self.pki(), &names)?;
+        authorities.issue_store_client(&self.pki().join("etcd"))?;
+        let others = other_masters.iter().zip(2..);
+        let others = others.map(|(url, number)| (format!("trireme-{number}"), url.clone()));
+        let own = ("trireme".to_owned(), self.api_url());
+        let servers: Vec<_> = std::iter::once(own).chain(others).collect();
+        authorities.write_admin_kubeconfig(&self.kubeconfig("admin"), &servers)?;
+        Ok(authorities)
+    }
+
+    /// Starts `trireme server`.
+    pub(crate) fn start_server(&self, settings: &Settings, store: &InitialCluster) -> Result<()> {
+        let (state, members) = match store {
+            InitialCluster::New(members) => ("new", members),
+            InitialCluster::Existing(members) => ("existing", members),
+        };
+        let members: Vec<String> =
+            members.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();
+        let client_url = url(self.address, self.ports.client);
+        let mut listen = vec![client_url.clone(), url(Ipv4Addr::LOCALHOST, self.ports.client)];
+        listen.dedup();
+        let own = json!({
+            "name": self.name,
+            "advertise-address": self.address,
+            "secure-port": self.ports.api,
+            "listen-client-urls": listen,
+            "advertise-client-urls": client_url,
+            "listen-peer-urls": self.peer_url(),
+            "initial-cluster": members.join(","),
+            "initial-cluster-state": state,
+        });
+        self.services.start(Service::Server, merge(own, settings.server_flags()))
+    }
+
+    /// Starts `trireme node`, which requests missing certificates with the bootstrap kubeconfig, if there is one.
+    pub(crate) fn start_node(&self, settings: &Settings) -> Result<()> {
+        let mut own = json!({"name": self.name, "node-ip": self.address});
+        let bootstrap = self.kubeconfig("bootstrap-kubelet");
+        if bootstrap.exists() {
+            own["bootstrap-kubeconfig"] = json!(bootstrap);
+        }
+        self.services.start(Service::Node, merge(own, settings.node_flags()))
+    }
+
+    /// Starts a new node and waits until it is Ready. Its certificates are requested with the token; a master, which
+    /// has the authority's key, needs none.
+    pub(super) async fn bootstrap_node(
+        &self,
+        settings: &Settings,
+        ca_pem: &str,
+        servers: &[String],
+        token: Option<String>,
+    ) -> Result<()> {
+        let contents = client::kubeconfig::Contents {
+            cluster: "trireme".to_owned(),
+            servers: servers.iter().map(|url| url.parse()).collect::<Result<_, _>>()?,
+            user: BOOTSTRAP_USER.to_owned(),
+            ca_pem: ca_pem.to_owned(),
+            identity: None,
+            token,
+        };
+        contents.write(&self.kubeconfig("bootstrap-kubelet"))?;
+        self.start_node(settings)?;
+        // The agent serves logs and exec only once its serving certificate is issued.
+        self.until(Service::Node, async || has_serving_certificate(&self.pki())).await?;
+        self.until_node_ready(&Client::from_kubeconfig(self.kubeconfig("kubelet"))?).await
+    }
+
+    /// Waits until this master's API server is ready, including the bootstrap objects of a new cluster.
+    pub(crate) async fn until_api_ready(&self) -> Result<()> {
+        let client = client_of(&self.kubeconfig("admin"), &self.api_url())?;
+        self.until(Service::Server, async || client.text("/readyz").await.is_ok()).await
+    }
+
+    /// Waits until this machine's Node is Ready.
+    pub(crate) async fn until_node_ready(&self, client: &Client) -> Result<()> {
+        self.until(Service::Node, async || {
+            client.get::<Node>("", &self.name).await.is_ok_and(|node| is_ready(&node))
+        })
+        .await
+    }
+
+    /// Waits until a service exits, which it should not; returns the error to report.
+    pub(super) async fn exited(&self, service: Service) -> anyhow::Error {
+        while !self.services.has_failed(service) {
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
+        anyhow!(self.services.failure(service))
+    }
+
+    /// Waits for a condition; fails if the service exits first.
+    async fn until(&self, service: Service, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
+        let ready = async {
+            while !holds().await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            ready = tokio::time::timeout(READY_TIMEOUT, ready) => {
+                ready.map_err(|_| anyhow!(self.services.failure(service)))
+            }
+            error = self.exited(service) => Err(error),
+        }
+    }
+}
+
+/// Client of one API server, with the credentials of a kubeconfig.
+fn client_of(kubeconfig: &Path, url: &str) -> Result<Client> {
+    let mut config = client::kubeconfig::load(kubeconfig)?;
+    config.servers = vec![url.parse()?];
+    Ok(Client::remote(config)?)
+}
+
+/// Flags of two JSON objects.
+fn merge(first: Value, second: Value) -> Flags {
+    let fields = [first, second].into_iter().filter_map(|value| match value {
+        Value::Object(fields) => Some(fields),
+        _ => None,
+    });
+    fields.flatten().collect()
+}
+
+/// Whether the node's condition Ready is True.
+pub(crate) fn is_ready(node: &Node) -> bool {
+    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_ref());
+    conditions
+        .into_iter()
+        .flatten()
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
