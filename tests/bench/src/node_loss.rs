@@ -1,7 +1,7 @@
 //! CPU time of the controllers after the loss of a third of the nodes.
 //!
 //! The nodes are only Node objects, whose Leases this program renews, with Pods that are reported as ready. The
-//! controllers run in a separate process with upstream's intervals, so nothing else is measured.
+//! controllers run in a separate process with upstream's intervals and rates, so nothing else is measured.
 //! `BENCH_CONTROLLERS` names another binary for that process, to compare two versions on the same API server.
 
 use anyhow::{Context, Result, bail};
@@ -30,6 +30,8 @@ use crate::usage::Usage;
 const NODES: usize = 1000;
 /// Pods on each node.
 const PODS: usize = 30;
+/// Number of zones, which all lose the same share. A zone evicts the Pods of one node every ten seconds.
+const ZONES: usize = 100;
 /// Concurrent requests while the objects are created.
 const WRITERS: usize = 64;
 /// Interval of Lease renewals; the kubelet's default.
@@ -57,7 +59,7 @@ pub(crate) async fn run() -> Result<()> {
         .arg("controllers")
         .arg(format!("--kubeconfig={}", cluster.dir().join("kubeconfig").display()))
         .arg(format!("--root-ca-file={}", cluster.dir().join("pki/ca.crt").display()))
-        .args(["--profile=upstream", "--node-eviction-rate=1000000"])
+        .arg("--profile=upstream")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -128,7 +130,9 @@ async fn create_nodes(client: &Client, nodes: usize) -> Result<()> {
     let all = stream::iter((0..nodes).map(Ok::<_, anyhow::Error>));
     all.try_for_each_concurrent(WRITERS, |number| async move {
         let name = node(number);
-        let node: Node = serde_json::from_value(json!({"metadata": {"name": name},
+        let labels = json!({"topology.kubernetes.io/zone": format!("zone-{}", number % ZONES)});
+        let node: Node =
+            serde_json::from_value(json!({"metadata": {"name": name, "labels": labels},
             "status": {"conditions": [condition("Ready")], "capacity": {"pods": "110"}}}))?;
         client.create(&node).await?;
         let lease: Lease = serde_json::from_value(json!({
