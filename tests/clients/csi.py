@@ -1,4 +1,4 @@
-"""Upstream's sidecars and a CSI driver on top of external-provisioner's library, in the suite's CSI tests.
+"""Upstream's sidecars and a small CSI driver in the suite's CSI tests.
 
 The driver is in `csi/`. Its own test holds it against csi-sanity, the interface's conformance tests.
 """
@@ -17,6 +17,7 @@ MODULE = os.path.join(HERE, 'csi')
 # Definitions and roles that the sidecars need, by module of github.com/kubernetes-csi.
 MANIFESTS = {
     'external-attacher/v4': 'deploy/kubernetes/rbac.yaml',
+    'external-provisioner/v6': 'deploy/kubernetes/rbac.yaml',
     'external-resizer/v2': 'deploy/kubernetes/rbac.yaml',
     'external-snapshotter/v8': 'deploy/kubernetes/*/rbac-*snapshot*.yaml',
     'external-snapshotter/client/v8': 'config/crd/*.k8s.io_*.yaml',

@@ -14,6 +14,9 @@ metadata: {name: directories}
 provisioner: directories.csi.example.com
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
+parameters:
+  csi.storage.k8s.io/node-expand-secret-name: csi-expansion
+  csi.storage.k8s.io/node-expand-secret-namespace: kube-system
 ---
 apiVersion: storage.k8s.io/v1
 kind: CSIStorageCapacity
@@ -40,29 +43,9 @@ kind: ServiceAccount
 metadata: {name: csi-directories, namespace: kube-system}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: csi-directories}
-rules:
-  - apiGroups: [""]
-    resources: [persistentvolumes]
-    verbs: [get, list, watch, create, update, patch, delete]
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get, list, watch, update]
-  - apiGroups: [""]
-    resources: [nodes]
-    verbs: [get, list, watch]
-  - apiGroups: [""]
-    resources: [events]
-    verbs: [get, list, watch, create, update, patch]
-  - apiGroups: [storage.k8s.io]
-    resources: [storageclasses]
-    verbs: [get, list, watch]
----
-apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: csi-directories}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: csi-directories}
+metadata: {name: csi-directories-external-provisioner}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: external-provisioner-runner}
 subjects: [{kind: ServiceAccount, name: csi-directories, namespace: kube-system}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -101,10 +84,14 @@ spec:
       containers:
         - name: driver
           image: example.com/csi-directories:1
-          command: [/driver, -controller, -endpoint=/csi/csi.sock, -node=controller, -root=/volumes]
+          command: [/driver, -endpoint=/csi/csi.sock, -node=controller, -root=/volumes]
           volumeMounts:
             - {name: socket, mountPath: /csi}
             - {name: volumes, mountPath: /volumes}
+        - name: provisioner
+          image: example.com/csi-directories:1
+          command: [/csi-provisioner, --csi-address=/csi/csi.sock]
+          volumeMounts: [{name: socket, mountPath: /csi}]
         - name: attacher
           image: example.com/csi-directories:1
           command: [/csi-attacher, --csi-address=/csi/csi.sock]

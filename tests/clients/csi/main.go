@@ -1,11 +1,7 @@
 // A CSI driver for tests. Its volumes are directories of the machine that runs all nodes of a dev cluster.
-//
-// It serves the nodes and upstream's sidecars. With -controller it also creates volumes for claims, in the place of
-// external-provisioner.
 package main
 
 import (
-	"context"
 	"flag"
 	"log"
 	"net"
@@ -37,22 +33,14 @@ func main() {
 	endpoint := flag.String("endpoint", "", "socket of the driver")
 	node := flag.String("node", "", "name of the node")
 	root := flag.String("root", "", "directory of volumes")
-	controls := flag.Bool("controller", false, "create volumes for claims")
 	flag.Parse()
 	driver, err := newDriver(*root, *node)
 	if err != nil {
 		log.Fatal(err)
 	}
-	failed := make(chan error)
-	go func() {
-		failed <- serve(*endpoint, func(server *grpc.Server) {
-			csi.RegisterIdentityServer(server, driver)
-			csi.RegisterControllerServer(server, driver)
-			csi.RegisterNodeServer(server, driver)
-		})
-	}()
-	if *controls {
-		go func() { failed <- provision(context.Background(), driver) }()
-	}
-	log.Fatal(<-failed)
+	log.Fatal(serve(*endpoint, func(server *grpc.Server) {
+		csi.RegisterIdentityServer(server, driver)
+		csi.RegisterControllerServer(server, driver)
+		csi.RegisterNodeServer(server, driver)
+	}))
 }
