@@ -24,31 +24,15 @@ POLL_INTERVAL = 1
 OPERATORS = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'operators')
 
 
-class Cluster:
+class Kubernetes:
     """A running cluster: a directory with its kubeconfig, and the process that owns its hosts."""
 
-    def __init__(self, context: Context, images: Iterable[str] = (), masters: int = 3, nodes: int = 1,
-                 runtime: str = 'oci', flags: Iterable[str] = ()) -> None:
-        self.binary = os.path.realpath(context.binary)
+    def __init__(self, context: Context) -> None:
         self.directory = os.path.join(context.directory, 'cluster')
-        self.masters = [f'master-{number}' for number in range(1, masters + 1)]
-        self.arguments = [
-            '--api-port=0', f'--masters={masters}', f'--nodes={nodes}', f'--runtime={runtime}',
-            '--node-flag=--resolv-conf=/dev/null', *(f'--import={image}' for image in images), *flags]
         self.process: subprocess.Popen[str]
         self.environment = {
             **os.environ, 'KUBECONFIG': os.path.join(self.directory, 'kubeconfig'),
             'KUBECACHEDIR': os.path.join(self.directory, 'kubectl-cache')}
-
-    def __enter__(self) -> Self:
-        command = [self.binary, 'dev', f'--data-dir={self.directory}', *self.arguments]
-        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
-        assert self.process.stdout
-        line = self.process.stdout.readline()
-        if not line.startswith('ready'):
-            raise AssertionError(f'the cluster did not start: {line!r}')
-        print(line.strip(), flush=True)
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.process.terminate()
@@ -107,6 +91,29 @@ class Cluster:
         """Fails if the cluster has exited."""
         if self.process.poll() is not None:
             raise AssertionError(f'the cluster ended with {self.process.returncode}')
+
+
+class Cluster(Kubernetes):
+    """A cluster of `trireme dev`."""
+
+    def __init__(self, context: Context, images: Iterable[str] = (), masters: int = 3, nodes: int = 1,
+                 runtime: str = 'oci', flags: Iterable[str] = ()) -> None:
+        super().__init__(context)
+        self.binary = os.path.realpath(context.binary)
+        self.masters = [f'master-{number}' for number in range(1, masters + 1)]
+        self.arguments = [
+            '--api-port=0', f'--masters={masters}', f'--nodes={nodes}', f'--runtime={runtime}',
+            '--node-flag=--resolv-conf=/dev/null', *(f'--import={image}' for image in images), *flags]
+
+    def __enter__(self) -> Self:
+        command = [self.binary, 'dev', f'--data-dir={self.directory}', *self.arguments]
+        self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+        assert self.process.stdout
+        line = self.process.stdout.readline()
+        if not line.startswith('ready'):
+            raise AssertionError(f'the cluster did not start: {line!r}')
+        print(line.strip(), flush=True)
+        return self
 
     def host(self, action: str, name: str) -> None:
         """Kills, stops, starts, cuts or heals a host."""

@@ -29,6 +29,7 @@ PROGRAMS = {
     'metrics_server': 'metrics-server: kubectl top and an autoscaled Deployment',
     'envtest': "an operator's tests with controller-runtime's envtest",
     'csi': "a CSI driver with upstream's sidecars on our nodes",
+    'nfs': "NFS volumes in a virtual machine with Debian's kernel",
     'cert_manager': 'cert-manager: certificates, its webhook and its cainjector',
     'prometheus_operator': 'prometheus-operator: a Prometheus that scrapes it',
     'helm': 'Helm 4: a chart with definitions and hooks',
