@@ -1,11 +1,14 @@
-"""Three-member clusters of our store or a real etcd, on fixed loopback ports in a separate network namespace.
+"""Three-member clusters of our store or a real etcd, on loopback.
 
 Both get the same flags, so that clients can be compared.
 """
+import contextlib
 import json
 import os
+import random
 import shutil
 import signal
+import socket
 import ssl
 import subprocess
 import time
@@ -18,14 +21,15 @@ T = TypeVar('T')
 MEMBERS = 3
 CLIENT_PORT = 2379
 READY = 'ready to serve client requests'
-PATIENCE = 60
+TIMEOUT = 60
 
 
 class Members:
     """Members m1, m2, m3. `mode` is plain, tls (server certificates) or mtls (client certificates, too)."""
 
     def __init__(self, binary: str, directory: str, mode: str = 'plain', flags: Iterable[str] = (),
-                 count: int = MEMBERS) -> None:
+                 count: int = MEMBERS, first_port: int = CLIENT_PORT) -> None:
+        self.first_port = first_port
         self.binary, self.directory, self.mode, self.flags = binary, directory, mode, list(flags)
         self.names = [f'm{number}' for number in range(1, count + 1)]
         self.processes: dict[int | str, subprocess.Popen[bytes]] = {}
@@ -40,12 +44,12 @@ class Members:
     def client_url(self, at: int) -> str:
         """Client URL of a member."""
         scheme = 'http' if self.mode == 'plain' else 'https'
-        return f'{scheme}://127.0.0.1:{CLIENT_PORT + 10 * at}'
+        return f'{scheme}://127.0.0.1:{self.first_port + 10 * at}'
 
     def peer_url(self, at: int) -> str:
         """Peer URL of a member."""
         scheme = 'http' if self.mode == 'plain' else 'https'
-        return f'{scheme}://127.0.0.1:{CLIENT_PORT + 10 * at + 1}'
+        return f'{scheme}://127.0.0.1:{self.first_port + 10 * at + 1}'
 
     def endpoints(self) -> str:
         """Client URLs of all members."""
@@ -125,6 +129,15 @@ class Members:
         except OSError:
             return False
 
+    def leader(self) -> int | None:
+        """Index of a running member that reports itself as the leader."""
+        for at in range(len(self.names)):
+            with contextlib.suppress(OSError):
+                status = self.ask('maintenance/status', at=at)
+                if status.get('leader') == status['header']['member_id']:
+                    return at
+        return None
+
     def alive(self, at: int) -> None:
         """Fails if a member has exited."""
         code = self.processes[at].poll()
@@ -170,17 +183,28 @@ class Members:
 
 
 def until(what: str, holds: Callable[[], T | None], check: Callable[[], None] = lambda: None,
-          patience: float = PATIENCE, interval: float = 0.1) -> T:
+          timeout: float = TIMEOUT, interval: float = 0.1) -> T:
     """Waits until `holds` returns a true value, and returns it."""
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     while True:
         found = holds()
         if found:
             return found
         check()
         if time.monotonic() > end:
-            raise AssertionError(f'not within {patience} s: {what}')
+            raise AssertionError(f'not within {timeout} s: {what}')
         time.sleep(interval)
+
+
+def free_ports(count: int) -> int:
+    """First of `count` consecutive free ports below the ephemeral range."""
+    for _ in range(200):
+        first = random.randrange(20000, 31000, 50)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as sockets:
+            for port in range(first, first + count):
+                sockets.enter_context(socket.socket()).bind(('127.0.0.1', port))
+            return first
+    raise RuntimeError('no free ports')
 
 
 def install(programs: dict[str, str]) -> str | None:

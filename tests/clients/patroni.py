@@ -246,10 +246,10 @@ class Writer(threading.Thread):
         there = until('the table can be read', lambda: self.sql('SELECT string_agg(n::text, \',\') FROM written'))
         return acknowledged - {int(number) for number in there.split(',')}
 
-    def wait_for_more(self, count=5, patience=60):
+    def wait_for_more(self, count=5, timeout=60):
         """Waits for `count` more acknowledged writes."""
         before = len(self.acknowledged)
-        until('writes continue', lambda: len(self.acknowledged) >= before + count, patience=patience)
+        until('writes continue', lambda: len(self.acknowledged) >= before + count, timeout=timeout)
 
     def longest_pause(self, since):
         """Longest time in seconds without an acknowledged write since a moment."""
@@ -265,10 +265,10 @@ def b64(text):
 def starts(cluster, writer):
     """A primary and two replicas start."""
     cluster.nodes['n1'].boot()
-    until('there is a primary', cluster.primary, patience=180)
+    until('there is a primary', cluster.primary, timeout=180)
     for name in NODES[1:]:
         cluster.nodes[name].boot()
-    until('two replicas stream', cluster.is_whole, patience=240)
+    until('two replicas stream', cluster.is_whole, timeout=240)
     until('a table is made', lambda: writer.sql('CREATE TABLE IF NOT EXISTS written (n int)') is not None)
     writer.start()
     writer.wait_for_more()
@@ -297,7 +297,7 @@ def primary_dies(cluster, writer):
     """Another node is promoted within the TTL, with all acknowledged writes."""
     old, began = cluster.primary(), time.monotonic()
     old.kill()
-    new = until('another primary', lambda: cluster.primary() not in (None, old) and cluster.primary(), patience=PROMOTED)
+    new = until('another primary', lambda: cluster.primary() not in (None, old) and cluster.primary(), timeout=PROMOTED)
     took = time.monotonic() - began
     writer.wait_for_more()
     lost = writer.lost()
@@ -309,7 +309,7 @@ def primary_dies(cluster, writer):
 def killed_returns(cluster, _writer):
     """The killed node follows the new primary."""
     cluster.killed.boot()
-    primary = until('two replicas stream again', cluster.is_whole, patience=180)
+    primary = until('two replicas stream again', cluster.is_whole, timeout=180)
     assert primary is not cluster.killed
     return f'{cluster.killed.name} follows {primary.name}'
 
@@ -320,7 +320,7 @@ def store_goes_away(cluster, writer):
     for at in range(3):
         cluster.members.kill(at)
     until('the primary demotes itself', lambda: not any(n.answers('/primary') for n in cluster.nodes.values()),
-          patience=PROMOTED + RETRY)
+          timeout=PROMOTED + RETRY)
     took = time.monotonic() - began
     until('no node accepts writes', lambda: writer.sql('CREATE TABLE never (n int)') is None)
     return f'{primary.name} demoted itself after {took:.1f} s'
@@ -333,10 +333,10 @@ def store_returns(cluster, writer):
     for at in range(3):
         cluster.members.wait(at)
     began = time.monotonic()
-    primary = until('there is a primary again', cluster.primary, patience=PROMOTED + RETRY)
+    primary = until('there is a primary again', cluster.primary, timeout=PROMOTED + RETRY)
     took = time.monotonic() - began
     writer.wait_for_more()
-    until('two replicas stream once more', cluster.is_whole, patience=180)
+    until('two replicas stream once more', cluster.is_whole, timeout=180)
     lost = writer.lost()
     assert not lost, f'{len(lost)} acknowledged writes are lost'
     return f'{primary.name} is primary {took:.1f} s after the store is back; {len(writer.acknowledged)} writes, none lost'

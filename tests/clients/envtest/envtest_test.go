@@ -22,7 +22,7 @@ import (
 )
 
 // Maximum time for a controller to react.
-const patience = 30 * time.Second
+const timeout = 30 * time.Second
 
 var widget = schema.GroupVersionKind{Group: "example.com", Version: "v1", Kind: "Widget"}
 
@@ -84,9 +84,9 @@ func (r reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.R
 // Returns once a condition holds, or fails the test.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !condition(); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(timeout); !condition(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", patience, what)
+			t.Fatalf("not within %v: %s", timeout, what)
 		}
 	}
 }

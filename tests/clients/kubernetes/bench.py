@@ -31,7 +31,7 @@ class Bench:
         sys.path.insert(0, str(transcripts))
         from transcript import Server
         self.connect = lambda: Server.from_kubeconfig(kubeconfig)
-        self.members, self.figures = list(members.running.values()), {}
+        self.members, self.figures = list(members.processes.values()), {}
 
     def ask(self, server, method, path, body=None):
         kind = 'application/merge-patch+json' if method == 'PATCH' else 'application/json'

@@ -11,10 +11,13 @@ Needs `shared/oracles/build.sh etcd kube-apiserver kubectl kube-controller-manag
 """
 import argparse, contextlib, json, os, pathlib, shutil, signal, subprocess, sys, tempfile, time
 
-import bench, replay, storage
-from members import Killer, Members, free_ports
-
 HERE = pathlib.Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent))
+
+import bench, replay, storage  # noqa: E402
+from killer import Killer  # noqa: E402
+from members import Members, free_ports  # noqa: E402
+
 SHARED = pathlib.Path(os.environ.get('SHARED', HERE.parents[2] / '../shared')).resolve()
 ORACLES = pathlib.Path(os.environ.get('ORACLES', '~/.cache/trireme-oracles')).expanduser()
 NEEDED = ('etcd', 'etcdctl', 'kubectl', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler')
@@ -27,19 +30,19 @@ class Cluster:
         self.members, self.dir = members, pathlib.Path(directory)
         self.more = ['controllers'] if controllers else []
         self.port = free_ports(5)
-        self.env = {**os.environ, 'ETCD_ENDPOINTS': members.endpoints,
+        self.env = {**os.environ, 'ETCD_ENDPOINTS': members.endpoints(),
                     'ORACLES': str(self.with_certificates())}
 
     def with_certificates(self):
         """Writes a wrapper that adds certificates for the store, for which the start script has no option."""
-        top, tls = self.dir / 'oracles', self.members.certs
+        top, tls = self.dir / 'oracles', self.members.directory
         (top / 'bin').mkdir(parents=True, exist_ok=True)
         for name in NEEDED:
             (top / 'bin' / name).symlink_to(ORACLES / 'bin' / name)
         wrapper = top / 'bin' / 'kube-apiserver'
         wrapper.unlink()
         wrapper.write_text(f'#!/bin/sh\nexec "{ORACLES}/bin/kube-apiserver" "$@" --etcd-cafile="{tls}/ca.crt" '
-                           f'--etcd-certfile="{tls}/all.crt" --etcd-keyfile="{tls}/all.key"\n')
+                           f'--etcd-certfile="{tls}/client.crt" --etcd-keyfile="{tls}/client.key"\n')
         wrapper.chmod(0o755)
         return top
 
@@ -58,13 +61,15 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def cluster(kind, binary, directory, controllers=False, kill=0):
+def cluster(binary, directory, controllers=False, kill=0):
     """Starts a new store and an API server on it; yields (kubeconfig, members, killer or None)."""
     directory.mkdir(parents=True)
-    members = Members(kind, binary, directory, ORACLES)
+    # Under this name, our binary is the store.
+    (directory / 'etcd').symlink_to(binary)
+    members = Members(str(directory / 'etcd'), str(directory), 'mtls', ['--log-level=error'], first_port=free_ports(30))
     whole, killer = Cluster(members, directory / 'kube', controllers), None
     try:
-        members.up()
+        members.start()
         kubeconfig = whole.up()
         if kill:
             killer = Killer(members, kill)
@@ -72,14 +77,16 @@ def cluster(kind, binary, directory, controllers=False, kill=0):
         yield kubeconfig, members, killer
         if killer:
             killer.stop()
-        wrong = members.ended() or (killer and killer.failed) or not whole.alive() and 'kube'
+        for at in members.processes:
+            members.alive(at)
+        wrong = (killer and killer.failure) or not whole.alive() and 'kube'
         if wrong:
             raise RuntimeError(f'ended by itself or did not come back: {wrong}, see {directory}')
     finally:
         if killer:
             killer.stop()
         whole.script('down')
-        members.down()
+        members.stop()
 
 
 def replay_on(kind, binary, work, options):
@@ -91,7 +98,7 @@ def replay_on(kind, binary, work, options):
     @contextlib.contextmanager
     def stage(name, controllers):
         print(f'  {kind}: {name}', flush=True)
-        with cluster(kind, binary, work / name, controllers, options.kill) as (at, _, killer):
+        with cluster(binary, work / name, controllers, options.kill) as (at, _, killer):
             run.kubeconfig = str(at)
             yield
             seen = replay.unanswered(run.metrics())
@@ -148,7 +155,7 @@ def do_bench(options, work):
     for trial in range(options.trials):
         for kind in kinds:
             binary = options.binary if kind == 'trireme' else ORACLES / 'bin/etcd'
-            with cluster(kind, binary, work / f'{kind}-{trial}') as (kubeconfig, members, _):
+            with cluster(binary, work / f'{kind}-{trial}') as (kubeconfig, members, _):
                 one = bench.Bench(SHARED / 'transcripts', str(kubeconfig), members)
                 runs[kind].append(one.run())
     print('\n'.join(bench.table(runs)))
