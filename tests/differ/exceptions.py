@@ -8,10 +8,13 @@ from collections.abc import Callable
 from typing import Any
 
 import compare
+from facts import Object
 from generator import Request
 from servers import NO_RESPONSE, Response
 
 ZERO_TIME = '"0001-01-01T00:00:00Z"'
+# Fields whose changes increment the generation.
+SPECS = ('spec', 'webhooks')
 
 
 def strings(value: Any, change: Callable[[str], str]) -> Any:
@@ -53,8 +56,19 @@ def empty_collections(request: Request, response: Response) -> Response:
         added, removed = (collections.Counter(line[1:] for line in hunks.split('\n') if line.startswith(sign)) for sign in '+-')
         return text + ''.join(f'\n{sign}{line}' for sign, lines in (('+', added - removed), ('-', removed - added)) for line in sorted(lines.elements()))
 
+    def changed_lines(yaml: str) -> str:
+        # The lines of YAML are sorted, so the hunks are gone: changed lines are kept, their context is not.
+        lines = re.sub(r'(": )(\[\]|\{\})', r'\1null', yaml).split('\n')
+        marked = [match for line in lines if (match := re.fullmatch(r'( +)([+-])( +[]["{}].*)', line))]
+        added, removed = (collections.Counter(match[1] + match[3] for match in marked if match[2] == sign) for sign in '+-')
+        others = [line for line in lines if not re.match(r' +(@@ |[+-]? +[]["{}])', line)]
+        return '\n'.join([*others, 'added', *sorted((added - removed).elements()), 'removed', *sorted((removed - added).elements())])
+
     has_empty = re.search(r'\[\]|\{\}|null|"remove"', request.text() or '')
-    return strings(response, as_stored) if has_empty and response['status'] == 422 else response
+    if not has_empty or response['status'] != 422:
+        return response
+    is_yaml_diff = isinstance(response['body'], str) and '@@ -' in response['body']
+    return {**response, 'body': changed_lines(response['body'])} if is_yaml_diff else strings(response, as_stored)
 
 
 def repeated_causes(request: Request, response: Response) -> Response:
@@ -64,6 +78,23 @@ def repeated_causes(request: Request, response: Response) -> Response:
         return response
     once = [cause for at, cause in enumerate(causes) if cause not in causes[:at] or not cause['field'].startswith('metadata.')]
     return {**response, 'body': {**response['body'], 'details': {**response['body']['details'], 'causes': once}}}
+
+
+def schema_error_order(_: Request, response: Response) -> Response:
+    """upstream lists the schema errors of an apply in the random order of a Go map"""
+    def in_order(text: str) -> str:
+        head, mark, lines = text.partition('): errors:\n')
+        return head + mark + '\n'.join(sorted(lines.split('\n'))) if head.startswith('failed to create typed patch object') else text
+
+    return strings(response, in_order) if response['status'] == 500 else response
+
+
+def storage_keys(request: Request, response: Response) -> Response:
+    """ReplicationControllers and StorageVersionMigrations have other keys in the store, which errors quote"""
+    for ours, real in (('replicationcontrollers', 'controllers'), ('storagemigration.k8s.io/storageversionmigrations', 'storageversionmigrations')):
+        if response['status'] == 409 and request.resource.endswith('/' + ours.rpartition('/')[2]):
+            return strings(response, lambda text: re.sub(rf'(Key: (?:/registry)?/){ours}/', rf'\1{real}/', text))
+    return response
 
 
 def no_response(_: Request, real: Response, ours: Response) -> bool:
@@ -78,9 +109,10 @@ def overflow(request: Request, _: Response, ours: Response) -> bool:
 
 
 def large_quantity(request: Request, real: Response, ours: Response) -> bool:
-    """a quantity of more than 2^63 thousandths can be an integer; upstream's check overflows"""
+    """a quantity of more than 2^63 thousandths can be an integer, and one of more than 2^63 is positive; upstream's checks overflow"""
     found = compare.faults(real, ours, request.resource)
-    return all(re.search(r'^missing .*"(9{19}|1E)\\".*must be an integer', f'{fault} {example}') for fault, example in found.items())
+    wrapped = f'{int("9" * 19) - 2 ** 64}: must be a valid resource quantity'
+    return all(re.search(rf'^missing .*("(9{{19}}|1E)\\".*must be an integer|{wrapped})', f'{fault} {example}') for fault, example in found.items())
 
 
 def node_port_range(_: Request, real: Response, ours: Response) -> bool:
@@ -93,15 +125,43 @@ def zero_time(request: Request, real: Response, ours: Response) -> bool:
     """the time 0001-01-01T00:00:00Z is no time at once; upstream treats it so only after it has stored the object"""
     names = re.findall(rf'"(?:[\w/]*/)?(?:deprecated)?(\w+)"(?:,"value")?: ?{ZERO_TIME}', request.text() or '')
     found = compare.faults(real, ours, request.resource)
-    return all(any(name.lower() in f'{fault} {example}'.lower() for name in names) for fault, example in found.items())
+    others = [f'{fault} {example}' for fault, example in found.items() if not any(name.lower() in f'{fault} {example}'.lower() for name in names)]
+    # For upstream the time is a change: it has a cell, a new generation, and the warnings about the spec again.
+    effects = r'body metadata.generation: value 1 instead of 2|missing warning spec\.template\.|body rows\[\].cells\[\]: value "<none>" instead of "<unknown>"'
+    return len(others) < len(found) and all(re.match(effects, other) for other in others)
 
 
-REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes]
+def restates(patch: Any, stored: Any) -> bool:
+    """Whether a patch has only values that the stored object has, empty lists and the generator's unknown field."""
+    if isinstance(patch, dict) and isinstance(stored, dict):
+        return all(restates(value, stored.get(key)) for key, value in patch.items() if key != 'unknownField')
+    if isinstance(patch, list) and isinstance(stored, list):
+        return len(patch) == len(stored) and all(map(restates, patch, stored))
+    return patch == stored or (patch, stored) == ([], None)
+
+
+def same_spec(request: Request, real: Response, ours: Response, stored: Object) -> bool:
+    """a write that stores the same spec is no change; upstream counts empty lists and the order of keys in opaque JSON"""
+    if real['status'] != 200 or ours['status'] != 200 or request.method not in ('PUT', 'PATCH'):
+        return False
+    if compare.kind_of(real) == stored.get('kind'):
+        is_same = all(real['body'].get(key) == stored.get(key) for key in SPECS)
+    else:
+        # Tables and partial metadata don't show the spec.
+        is_same = request.method == 'PATCH' and isinstance(request.body, dict) and all(restates(request.body[key], stored.get(key)) for key in SPECS if key in request.body)
+    has_empty_list = any(change.endswith('=[]') for change in request.changes)
+    counted = r'(rows\[\]\.object\.)?metadata\.(generation: value 1 instead of 2$' + (r'|managedFields)' if has_empty_list else ')')
+    found = compare.faults(real, ours, request.resource)
+    return is_same and all(re.match(rf'body {counted}', f'{fault} {example}') for fault, example in found.items())
+
+
+REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys]
 OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time]
 
 
-def unexplained(request: Request, real: Response, ours: Response) -> tuple[dict[str, str], list[str]]:
-    """Faults of our response, or else the reasons for its differences. Both responses are in normal form."""
+def unexplained(request: Request, real: Response, ours: Response, stored: Object) -> tuple[dict[str, str], list[str]]:
+    """Faults of our response, or else the reasons for its differences. Both responses are in normal form, and so is
+    the object of the request as the real server has stored it."""
     reasons = []
     for rewrite in REWRITES:
         if real == ours:
@@ -115,4 +175,6 @@ def unexplained(request: Request, real: Response, ours: Response) -> tuple[dict[
     for outcome in OTHER_OUTCOMES:
         if outcome(request, real, ours):
             return {}, [str(outcome.__doc__)]
+    if same_spec(request, real, ours, stored):
+        return {}, [str(same_spec.__doc__)]
     return compare.faults(real, ours, request.resource), []

@@ -30,7 +30,7 @@ def structs(folder: pathlib.Path) -> Structs:
             fields = []
             for line in body.splitlines():
                 line = re.sub(r'\s*//.*', '', line).strip()
-                json = re.search(r'json:"([\w-]*)', line)
+                json = re.search(r'json:"([$\w-]*)', line)
                 words = line.split('`')[0].split()
                 if len(words) == 1:
                     fields.append((words[0].rpartition('.')[2], json and json[1], words[0]))
@@ -70,18 +70,26 @@ def write_field_order(root: pathlib.Path) -> None:
     OUT.with_name('field_order.txt').write_text(''.join(lines))
 
 
+def folders(group: str, version: str) -> tuple[str, str]:
+    """Packages of a group's internal and versioned types."""
+    if group == 'apiextensions':
+        internal = f'apiextensions-apiserver@v0.{VERSION}/pkg/apis/{group}'
+        return internal, f'{internal}/{version}'
+    return f'kubernetes@v1.{VERSION}/pkg/apis/{group}', f'api@v0.{VERSION}/{group}/{version}'
+
+
 def main() -> None:
     root = pathlib.Path(sys.argv[1]) / 'k8s.io'
     write_field_order(root)
     packages = {}
     lines = []
     for ty in Facts().types:
-        match = re.fullmatch(r'io\.k8s\.api\.(\w+)\.(v\d)\.(\w+)', ty.get('n', ''))
+        match = re.fullmatch(r'io\.k8s\.(?:api|apiextensions-apiserver\.pkg\.apis)\.(\w+)\.(v\d)\.(\w+)', ty.get('n', ''))
         if not match or ty['k'] != 's':
             continue
         group, version, name = match.groups()
         if (group, version) not in packages:
-            packages[group, version] = (structs(root / f'kubernetes@v1.{VERSION}/pkg/apis/{group}'), structs(root / f'api@v0.{VERSION}/{group}/{version}'))
+            packages[group, version] = tuple(structs(root / folder) for folder in folders(group, version))
         known = {field['j'] for field in ty.get('f', [])}
         fields = [(json if json in known else '-', go) for json, go in ordered(name, *packages[group, version])]
         missing = known - {json for json, _ in fields} - {'apiVersion', 'kind', 'metadata'}
@@ -90,8 +98,6 @@ def main() -> None:
         if fields:
             names = [json if go == json[0].upper() + json[1:] else f'{json}={go}' for json, go in fields]
             lines.append(f"{group}.{version}.{name} {' '.join(names)}\n")
-    # The only type of another module that errors quote.
-    lines.append('apiextensions.v1.ValidationRule rule message messageExpression reason fieldPath optionalOldSelf\n')
     OUT.write_text(''.join(lines))
     print(f'{len(lines)} types, {OUT.stat().st_size} bytes')
 

@@ -15,12 +15,14 @@ import lzma
 import pathlib
 import sys
 import time
+import urllib.parse
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import compare
 import exceptions
 import servers
+from facts import Object
 from generator import Generator, Request
 from servers import Response, Server
 from shrink import shrink
@@ -55,16 +57,26 @@ class Summary:
         self.explained: collections.Counter[str] = collections.Counter()
         self.setup: list[Answer] = []
         self.differing: list[Answer] = []
+        # Objects of the setup as the real server has stored them, by path.
+        self.stored: dict[str, Object] = {}
         self.count = self.in_a_row = self.most_in_a_row = 0
+
+    def compare(self, request: Request, real: Response, ours: Response) -> tuple[dict[str, str], list[str]]:
+        """Faults of our response, or else the reasons for its differences."""
+        stored = self.stored.get(request.path.partition('?')[0], {})
+        return exceptions.unexplained(request, compare.normal(real), compare.normal(ours), stored)
 
     def add(self, answer: Answer, ours: Response) -> dict[str, str]:
         """Compares our response; returns its faults."""
-        found, reasons = exceptions.unexplained(answer.request, compare.normal(answer.real), compare.normal(ours))
+        found, reasons = self.compare(answer.request, answer.real, ours)
         for name, example in found.items():
             self.faults[name].resources[answer.request.resource.rpartition('/')[2]] += 1
             self.faults[name].examples.append((answer, example))
         if answer.seed is None:
             self.setup.append(answer)
+            if answer.real['status'] == 201:
+                created = compare.normal(answer.real)['body']
+                self.stored[f"{answer.request.path}/{urllib.parse.quote(created['metadata']['name'])}"] = created
             return found
         self.explained.update(reasons)
         self.count += 1
@@ -141,7 +153,7 @@ def compare_servers(arguments: argparse.Namespace) -> bool:
         summary = check(ours, ask(real, arguments), arguments.fault)
 
         def faults(request: Request) -> dict[str, str]:
-            return exceptions.unexplained(request, compare.normal(real.send(request)), compare.normal(ours.send(request)))[0]
+            return summary.compare(request, real.send(request), ours.send(request))[0]
 
         for name, fault in summary.most_frequent(arguments.shrink):
             fault.short = shrink(fault.examples[0][0].request, lambda request: name in faults(request))

@@ -78,6 +78,7 @@ pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Bo
     let limit = time_limit(&server, &info);
     let labels = Labels::new(&info, &server.kinds.load());
     let headers = request.parts.headers.clone();
+    let is_head = request.parts.method == http::Method::HEAD;
     let span = tracing::info_span!("request", verb = info.verb_name(), path = info.path, audit_id);
     let trail = server.audit.as_ref();
     let trail = trail.map(|audit| audit::Trail::start(audit, &request, &info, &audit_id));
@@ -101,6 +102,13 @@ pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Bo
     head.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     drop(running);
     server.metrics.end(labels, response.status().as_u16(), started.elapsed());
+    if is_head {
+        // hyper omits the body only in HTTP/1.
+        let body = std::mem::replace(response.body_mut(), stdx::serve::empty());
+        if let Some(length) = http_body::Body::size_hint(&body).exact() {
+            response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+        }
+    }
     response
 }
 
@@ -352,7 +360,9 @@ async fn resource(
     let warnings = Mutex::new(Vec::new());
     let headers = parts.headers;
     let has_written = AtomicBool::default();
-    let call = Call { server, info, kind, user, headers, body, form, warnings, has_written };
+    let empty_lists = Mutex::default();
+    let call =
+        Call { server, info, kind, user, headers, body, form, warnings, empty_lists, has_written };
     let served = rest::serve(&call);
     Ok(match call.body.len() > LARGE_BODY_BYTES {
         true => stdx::task::poll_in_place(served).await,

@@ -1,5 +1,6 @@
 //! Fields behind disabled feature gates: accepted and tracked in managed fields, but never stored.
 
+use api::fields;
 use serde_json::Value;
 
 /// Removes fields, given as JSON pointers in which `*` matches all items or entries.
@@ -26,44 +27,53 @@ const CONTAINER: [&str; 10] = [
     "volumeMounts/*/bindMountOptions",
 ];
 
-/// Fields of a volume.
-const VOLUME: [&str; 14] = [
-    "projected/sources/*/podCertificate/user",
-    "emptyDir/mode",
-    "configMap/defaultUser",
-    "configMap/items/*/user",
-    "downwardAPI/defaultUser",
-    "downwardAPI/items/*/user",
-    "secret/defaultUser",
-    "secret/items/*/user",
-    "projected/defaultUser",
-    "projected/sources/*/configMap/items/*/user",
-    "projected/sources/*/downwardAPI/items/*/user",
-    "projected/sources/*/secret/items/*/user",
-    "projected/sources/*/serviceAccountToken/user",
-    "projected/sources/*/clusterTrustBundle/user",
+/// Sources of a volume, and those of a projection, with their fields. Only the first source that is set loses them.
+const VOLUME: [(&str, &[&str]); 4] = [
+    ("secret", &["defaultUser", "items/*/user"]),
+    ("configMap", &["defaultUser", "items/*/user"]),
+    ("downwardAPI", &["defaultUser", "items/*/user"]),
+    ("projected", &["defaultUser"]),
+];
+const PROJECTION: [(&str, &[&str]); 6] = [
+    ("secret", &["items/*/user"]),
+    ("downwardAPI", &["items/*/user"]),
+    ("configMap", &["items/*/user"]),
+    ("serviceAccountToken", &["user"]),
+    ("clusterTrustBundle", &["user"]),
+    ("podCertificate", &["user"]),
 ];
 
 /// Removes disabled fields of the PodSpec at a JSON pointer.
 pub(crate) fn remove_from_pod(object: &mut Value, pointer: &str) {
     let Some(spec) = object.pointer_mut(pointer) else { return };
     POD.iter().for_each(|path| remove_at(spec, path));
-    let groups: [(&str, &[&str]); 4] = [
-        ("containers", &CONTAINER),
-        ("initContainers", &CONTAINER),
-        ("ephemeralContainers", &CONTAINER),
-        ("volumes", &VOLUME),
-    ];
-    for (key, paths) in groups {
-        let items = spec.get_mut(key).and_then(Value::as_array_mut);
-        for item in items.into_iter().flatten() {
-            let had_signal = api::fields::has(item, "/lifecycle/stopSignal");
-            paths.iter().for_each(|path| remove_at(item, path));
-            if had_signal && api::fields::is_empty(item, "lifecycle") {
-                remove_at(item, "lifecycle");
+    for key in ["containers", "initContainers", "ephemeralContainers"] {
+        for container in fields::list_mut(spec, key) {
+            let had_signal = fields::has(container, "/lifecycle/stopSignal");
+            CONTAINER.iter().for_each(|path| remove_at(container, path));
+            if had_signal && fields::is_empty(container, "lifecycle") {
+                remove_at(container, "lifecycle");
             }
         }
     }
+    for volume in fields::list_mut(spec, "volumes") {
+        remove_at(volume, "emptyDir/mode");
+        if remove_from_first(&VOLUME, volume) == Some("projected") {
+            for source in fields::list_mut(volume, "/projected/sources") {
+                remove_from_first(&PROJECTION, source);
+            }
+        }
+    }
+}
+
+/// Removes the fields of the first source that is set, and returns its name.
+fn remove_from_first(
+    sources: &[(&'static str, &[&str])],
+    holder: &mut Value,
+) -> Option<&'static str> {
+    let (name, paths) = sources.iter().find(|(name, _)| fields::has(holder, name))?;
+    paths.iter().for_each(|path| remove_at(&mut holder[*name], path));
+    Some(name)
 }
 
 fn remove_at(value: &mut Value, path: &str) {

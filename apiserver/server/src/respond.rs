@@ -328,7 +328,13 @@ pub(crate) fn table(kind: &Kind, mut objects: Vec<Value>, include: Include) -> V
         }
     }
     let rows = table.get_mut("rows").and_then(Value::as_array_mut);
-    for (row, object) in rows.into_iter().flatten().zip(objects) {
+    let api_version = kind.resource.api_version();
+    for (row, mut object) in rows.into_iter().flatten().zip(objects) {
+        if let Some(convert) = kind.strategy.rules().convert
+            && object["apiVersion"] != api_version
+        {
+            object = convert(object, kind.gvk());
+        }
         row["object"] = match include {
             Include::None => Value::Null,
             Include::Metadata => partial(object),

@@ -9,6 +9,7 @@ pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod delete_collection;
 pub(crate) mod delete_options;
+mod empty_lists;
 pub(crate) mod get;
 pub(crate) mod input;
 pub(crate) mod list;

@@ -69,6 +69,19 @@ pub(crate) enum Generation {
     SpecAndLabels,
 }
 
+/// Handling of the propagation policy of a DELETE.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Propagation {
+    /// Dependents are deleted unless the request says otherwise.
+    Background,
+    /// Dependents are orphaned unless the request says otherwise.
+    Orphan,
+    /// The policy is ignored.
+    Ignored,
+    /// The policy is ignored by the DELETE that marks the object.
+    AfterMarking,
+}
+
 /// Declarative part of a strategy.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
@@ -79,8 +92,9 @@ pub(crate) struct Rules {
     pub unconditional_update: bool,
     /// DELETE returns the object instead of a Status.
     pub returns_deleted: bool,
-    /// DELETE without a propagation policy orphans dependents.
-    pub orphans: bool,
+    pub propagation: Propagation,
+    /// DELETE knows the option `ignoreStoreReadErrorWithClusterBreakingPotential`.
+    pub has_unsafe_deletion: bool,
     /// New objects keep the status in the request.
     pub keeps_status: bool,
     /// Seconds after which objects expire.
@@ -92,6 +106,8 @@ pub(crate) struct Rules {
     /// Fields behind disabled feature gates, as JSON pointers in which `*` matches all items. They are accepted and
     /// tracked in managed fields, but never stored.
     pub disabled_fields: &'static [&'static str],
+    /// Lists that validation tells from absent ones if they are empty, as JSON pointers in which `*` matches any step.
+    pub checked_empty_lists: &'static [&'static str],
     /// JSON pointer of the PodSpec, from which fields behind disabled feature gates are removed too; empty if the kind has
     /// none.
     pub pod_spec: &'static str,
@@ -138,7 +154,8 @@ impl Rules {
         create_on_update: false,
         unconditional_update: true,
         returns_deleted: false,
-        orphans: false,
+        propagation: Propagation::Background,
+        has_unsafe_deletion: true,
         keeps_status: false,
         ttl: None,
         status_reset_fields: ResetFields::Spec,
@@ -151,6 +168,7 @@ impl Rules {
             "ownerReferences",
         ],
         disabled_fields: &[],
+        checked_empty_lists: &[],
         pod_spec: "",
         field_selector_error: FieldSelectorError::Unknown,
         has_replicas: false,

@@ -10,6 +10,7 @@ pub(crate) mod https;
 mod inflight;
 mod policies;
 mod races;
+mod signers;
 mod webhooks;
 
 use bytes::Bytes;
@@ -370,4 +371,11 @@ async fn evictions_are_limited_by_the_disruption_budget() {
     assert_eq!(code, 429, "{response}");
     let (_, spent) = rig.admin(&format!("GET {budgets}/b"), None).await;
     assert_eq!(spent["status"]["disruptionsAllowed"], 0);
+}
+
+#[tokio::test]
+async fn responses_to_head_have_no_body() {
+    let rig = Rig::start().await;
+    assert_eq!(rig.admin("HEAD /api/v1/namespaces", None).await, (405, json!("")));
+    assert_eq!(rig.admin("HEAD /livez", None).await, (200, json!("")));
 }

@@ -122,7 +122,7 @@ pub fn decode(
             if let Value::Object(object) = &mut value {
                 envelope.type_meta.write(object);
             }
-            Ok(Decoded { value, warnings: Vec::new() })
+            Ok(Decoded::new(value, Vec::new()))
         }
     }
 }

@@ -3,6 +3,8 @@
 //! Like Go's decoder, this one continues after a value of the wrong type and reports the first of them, but stops at an
 //! error of a type's own parser (time, quantity). It collects unknown and duplicate fields in body order.
 
+use std::fmt::Display;
+
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
 
@@ -10,13 +12,23 @@ use super::{
     depth::check_depth,
     doc::{Doc, number},
     error::Error,
-    problems::Problems,
+    problems::{MAX_PROBLEMS, Problems},
     time::{canonical_micro_time, canonical_time},
 };
 use crate::{
     facts::{Node, Scalar, Struct, Ty, Unknown, complete_struct, zero},
     quantity::Quantity,
 };
+
+/// Maps whose keys have a named type in Go: struct, field and that type.
+const MAP_KEYS: [(&str, &str, &str); 6] = [
+    ("CapacityRequirements", "requests", "v1.QualifiedName"),
+    ("Device", "attributes", "v1.QualifiedName"),
+    ("Device", "capacity", "v1.QualifiedName"),
+    ("Device", "nodeAllocatableResources", "v1.ResourceName"),
+    ("DeviceRequestAllocationResult", "consumedCapacity", "v1.QualifiedName"),
+    ("PersistentVolumeClaimStatus", "allocatedResourceStatuses", "v1.ResourceName"),
+];
 
 /// Field validation: the handling of unknown and duplicate fields (`fieldValidation`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,6 +49,15 @@ pub struct Decoded {
     pub value: Value,
     /// Warnings for the client, with [`Strictness::Warn`].
     pub warnings: Vec<String>,
+    /// JSON pointers of the fields that were sent as empty lists, which the canonical form omits.
+    pub empty_lists: Vec<String>,
+}
+
+impl Decoded {
+    /// An object with the warnings about it.
+    pub fn new(value: Value, warnings: Vec<String>) -> Self {
+        Self { value, warnings, empty_lists: Vec::new() }
+    }
 }
 
 /// Converts a value, such as the result of a patch, to canonical form. `problems` are errors about duplicate keys from
@@ -63,6 +84,7 @@ pub(super) fn decode_doc(
         structs: Vec::new(),
         fields: Vec::new(),
         first_error: None,
+        empty_lists: Vec::new(),
     };
     let value = decoder.value(ty, doc)?;
     if let Some(error) = decoder.first_error {
@@ -70,14 +92,12 @@ pub(super) fn decode_doc(
     }
     let value = if value.is_null() { zero(ty) } else { check_depth(value)? };
     let problems = decoder.problems.into_messages();
-    match strictness {
-        Strictness::Strict if !problems.is_empty() => Err(Error::Strict(problems)),
-        Strictness::Warn => {
-            let warnings = problems.iter().flat_map(|problem| warnings(problem)).collect();
-            Ok(Decoded { value, warnings })
-        }
-        Strictness::Strict | Strictness::Ignore => Ok(Decoded { value, warnings: Vec::new() }),
-    }
+    let warnings = match strictness {
+        Strictness::Strict if !problems.is_empty() => return Err(Error::Strict(problems)),
+        Strictness::Warn => problems.iter().flat_map(|problem| warnings(problem)).collect(),
+        Strictness::Strict | Strictness::Ignore => Vec::new(),
+    };
+    Ok(Decoded { value, warnings, empty_lists: decoder.empty_lists })
 }
 
 /// The warnings of a problem. The duplicate keys of a YAML body are one problem, but each has its warning.
@@ -143,6 +163,8 @@ struct Decoder<'t> {
     fields: Vec<&'t str>,
     /// The error about the first value of a wrong type.
     first_error: Option<Error>,
+    /// Pointers of empty lists. Each value puts its own step in front when it is complete.
+    empty_lists: Vec<String>,
 }
 
 impl<'t> Decoder<'t> {
@@ -156,7 +178,37 @@ impl<'t> Decoder<'t> {
             (Node::Map(m), Doc::Obj(fields)) => self.map(ty.at(m.value), fields),
             (Node::List(l), Doc::Arr(items)) => self.list(ty.at(l.elem), items),
             (Node::Scalar(scalar), doc) => self.scalar(ty, *scalar, doc),
-            (_, doc) => Ok(self.mismatch(doc.type_name(), &go_type(ty))),
+            (_, doc) => Ok(self.mismatch(doc.type_name(), &self.collection_type(ty))),
+        }
+    }
+
+    /// Decodes the value of a field, entry or item, and records the empty lists in it.
+    fn below(&mut self, step: &dyn Display, ty: Ty<'t>, doc: Doc<'_>) -> Result<Value, Error> {
+        let known = self.empty_lists.len();
+        let value = self.value(ty, doc)?;
+        if value.as_array().is_some_and(Vec::is_empty) && known < MAX_PROBLEMS {
+            self.empty_lists.push(String::new());
+        }
+        for pointer in &mut self.empty_lists[known..] {
+            *pointer = format!("/{step}{pointer}");
+        }
+        Ok(value)
+    }
+
+    /// Name of the Go type of the current value, with the names that the registry lacks.
+    fn collection_type(&self, ty: Ty<'_>) -> String {
+        let key = match (self.structs.last().copied(), self.fields.last().copied(), ty.node()) {
+            (_, Some("x-kubernetes-validations"), Node::List(_)) => {
+                return "v1.ValidationRules".to_owned();
+            }
+            (Some(owner), Some(field), Node::Map(_)) => {
+                MAP_KEYS.iter().find(|row| (row.0, row.1) == (owner, field)).map(|row| row.2)
+            }
+            _ => None,
+        };
+        match key {
+            Some(key) => go_type(ty).replacen("[string]", &format!("[{key}]"), 1),
+            None => go_type(ty),
         }
     }
 
@@ -192,7 +244,7 @@ impl<'t> Decoder<'t> {
                     }
                     self.fields.push(&field.json);
                     let inner = ty.at(field.ty);
-                    let value = self.value(inner, doc)?;
+                    let value = self.below(&key, inner, doc)?;
                     self.fields.truncate(depth);
                     match out.get_mut(key.as_ref()) {
                         Some(earlier) if matches!(inner.node(), Node::Struct(_) | Node::Map(_)) => {
@@ -225,7 +277,7 @@ impl<'t> Decoder<'t> {
             if out.contains_key(key.as_ref()) {
                 self.problem("duplicate");
             }
-            let value = self.value(elem, doc)?;
+            let value = self.below(&key, elem, doc)?;
             out.insert(key.into_owned(), if value.is_null() { zero(elem) } else { value });
             self.path.truncate(length);
         }
@@ -239,7 +291,7 @@ impl<'t> Decoder<'t> {
             if self.reports_problems {
                 self.path.push_str(&format!("[{i}]"));
             }
-            let value = self.value(elem, doc)?;
+            let value = self.below(&i, elem, doc)?;
             out.push(if value.is_null() { zero(elem) } else { value });
             self.path.truncate(length);
         }

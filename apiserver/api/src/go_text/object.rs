@@ -83,6 +83,14 @@ impl Writer {
             (Node::Scalar(Scalar::Any | Scalar::Json | Scalar::RawExtension), value) => {
                 self.write(&json(value));
             }
+            (
+                Node::Scalar(
+                    Scalar::SchemaOrBool | Scalar::SchemaOrArray | Scalar::SchemaOrStrings,
+                ),
+                value,
+            ) if !value.is_null() => {
+                self.write(&schema_union(ty, value));
+            }
             (Node::Scalar(_), Value::Null) if !pointer => self.write(&json(&zero(ty))),
             (Node::Scalar(_), value) => self.write(&json(value)),
             _ => self.write("null"),
@@ -107,6 +115,25 @@ impl Writer {
             self.new_line(depth);
         }
         self.write(&ends[1].to_string());
+    }
+}
+
+/// Formats a union of a schema with a boolean or a list, which is a struct in upstream's internal types.
+fn schema_union(ty: Ty<'_>, value: &Value) -> String {
+    const SCHEMA: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
+    let schema = if value.is_object() { shown(SCHEMA, value) } else { "null".to_owned() };
+    let items = value.as_array().map(Vec::as_slice).unwrap_or_default();
+    match ty.node() {
+        Node::Scalar(Scalar::SchemaOrBool) => {
+            format!("{{\"Allows\":{},\"Schema\":{schema}}}", *value != false)
+        }
+        Node::Scalar(Scalar::SchemaOrArray) => {
+            format!("{{\"Schema\":{schema},\"JSONSchemas\":{}}}", shown_list(SCHEMA, items))
+        }
+        _ => format!(
+            "{{\"Schema\":{schema},\"Property\":{}}}",
+            json(if value.is_array() { value } else { &Value::Null })
+        ),
     }
 }
 

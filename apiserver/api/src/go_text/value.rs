@@ -92,7 +92,8 @@ pub(crate) fn json_type(value: &Value) -> &'static str {
 
 fn number(n: &Number) -> String {
     match n.as_f64() {
-        Some(f) if n.is_f64() => float(f),
+        // Go parses integers beyond `int64` as floats.
+        Some(f) if !n.is_i64() => float(f),
         _ => n.to_string(),
     }
 }

@@ -49,6 +49,42 @@ pub fn convertible(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     }
 }
 
+/// Warnings about the unknown fields of a document. Their paths lack the keys of maps, as those of upstream's converter.
+pub fn unknown_fields(ty: Ty<'_>, value: &Value) -> Vec<String> {
+    let mut paths = Vec::new();
+    collect_unknown(ty, value, "", &mut paths);
+    paths.sort();
+    paths.iter().map(|path| format!("unknown field \"{}\"", &path[1..])).collect()
+}
+
+fn collect_unknown(ty: Ty<'_>, value: &Value, path: &str, paths: &mut Vec<String>) {
+    match (ty.node(), value) {
+        (Node::Struct(_), Value::Object(fields)) => {
+            for (name, value) in fields {
+                match ty.child(name) {
+                    Some(_) if !value.is_object() && !value.is_array() => {}
+                    Some((_, ty)) => collect_unknown(ty, value, &format!("{path}.{name}"), paths),
+                    None if paths.len() < codec::MAX_PROBLEMS => {
+                        paths.push(format!("{path}.{name}"))
+                    }
+                    None => {}
+                }
+            }
+        }
+        (Node::List(list), Value::Array(items)) => {
+            for (at, item) in items.iter().enumerate() {
+                collect_unknown(ty.at(list.elem), item, &format!("{path}[{at}]"), paths);
+            }
+        }
+        (Node::Map(map), Value::Object(entries)) => {
+            entries
+                .values()
+                .for_each(|entry| collect_unknown(ty.at(map.value), entry, path, paths));
+        }
+        _ => {}
+    }
+}
+
 fn convertible_scalar(ty: Ty<'_>, scalar: Scalar, value: &Value) -> Result<(), String> {
     let is_whole = |n: &serde_json::Number| n.as_f64().is_some_and(|f| f.fract() == 0.0);
     let expected = match (scalar, value) {

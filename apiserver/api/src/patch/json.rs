@@ -29,21 +29,35 @@ pub struct JsonPatch(Vec<Value>);
 impl JsonPatch {
     /// Parses a patch. Operations are checked when they are applied.
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        Self::parse_as(
+            bytes,
+            "error decoding patch: ",
+            ["[]handlers.jsonPatchOp", "handlers.jsonPatchOp"],
+        )
+    }
+
+    /// Parses a patch without field validation, for which upstream has other errors.
+    pub fn parse_leniently(bytes: &[u8]) -> Result<Self, Error> {
+        Self::parse_as(bytes, "", ["jsonpatch.Patch", "jsonpatch.Operation"])
+    }
+
+    /// Parses a patch. Errors have the prefix, and name the Go type of the patch or of an operation.
+    fn parse_as(bytes: &[u8], prefix: &str, [patch, operation]: [&str; 2]) -> Result<Self, Error> {
         let value: Value = serde_json::from_slice(bytes)
             .map_err(|_| Error::BadRequest("invalid JSON patch".to_owned()))?;
         let wrong_type = |value: &Value, expected: &str| {
             Error::BadRequest(format!(
-                "error decoding patch: json: cannot unmarshal {} into Go value of type {expected}",
+                "{prefix}json: cannot unmarshal {} into Go value of type {expected}",
                 json_type(value)
             ))
         };
         let items = match value {
             Value::Array(items) => items,
             Value::Null => Vec::new(),
-            other => return Err(wrong_type(&other, "[]handlers.jsonPatchOp")),
+            other => return Err(wrong_type(&other, patch)),
         };
         if let Some(item) = items.iter().find(|item| !item.is_object() && !item.is_null()) {
-            return Err(wrong_type(item, "handlers.jsonPatchOp"));
+            return Err(wrong_type(item, operation));
         }
         if items.len() > MAX_OPERATIONS {
             return Err(Error::TooLarge(format!(

@@ -21,11 +21,51 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
     }
 }
 
-/// Applies a merge patch.
+/// Parses a merge patch without field validation: a list passes, and fails as the patched object.
+pub fn parse_leniently(bytes: &[u8]) -> Result<Value, Error> {
+    match serde_json::from_str(&String::from_utf8_lossy(bytes)) {
+        Ok(value @ (Value::Object(_) | Value::Array(_))) => Ok(value),
+        _ => Err(Error::BadRequest("Invalid JSON Patch".to_owned())),
+    }
+}
+
+/// Applies a merge patch. Unlike the RFC, upstream's library also removes null fields within the lists that it adds.
 pub fn apply(object: &Value, patch: &Value) -> Value {
     let mut object = object.clone();
-    json_patch::merge(&mut object, patch);
+    merge(&mut object, patch);
     object
+}
+
+fn merge(target: &mut Value, patch: &Value) {
+    match (target, patch) {
+        (Value::Object(fields), Value::Object(changes)) => {
+            for (name, change) in changes {
+                if change.is_null() {
+                    fields.remove(name);
+                } else {
+                    merge(fields.entry(name).or_insert(Value::Null), change);
+                }
+            }
+        }
+        (target, patch) => {
+            let replaces_object = target.is_object();
+            *target = patch.clone();
+            if !replaces_object {
+                remove_null_fields(target);
+            }
+        }
+    }
+}
+
+fn remove_null_fields(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(remove_null_fields);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_null_fields),
+        _ => {}
+    }
 }
 
 #[cfg(test)]

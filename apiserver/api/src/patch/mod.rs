@@ -85,7 +85,7 @@ mod tests;
 pub use self::{
     apply::Apply,
     configuration::merge_configuration,
-    convertible::convertible,
+    convertible::{convertible, unknown_fields},
     error::{Conflict, Error},
     field_path::Path,
     json::JsonPatch,

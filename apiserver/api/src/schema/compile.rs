@@ -33,7 +33,12 @@ impl Compiler<'_> {
         let mut format = None;
         for (key, value) in schema {
             match key.as_str() {
-                "type" => node.kind = value.as_str().and_then(Kind::parse),
+                "type" => {
+                    node.kind = value.as_str().and_then(Kind::parse);
+                    let unknown =
+                        value.as_str().filter(|name| node.kind.is_none() && !name.is_empty());
+                    checks.unknown_type = unknown.map(Box::from);
+                }
                 "format" => format = value.as_str(),
                 "nullable" => node.nullable = is_true(value),
                 "default" if !value.is_null() => node.default = Some(Box::new(value.clone())),

@@ -68,7 +68,7 @@ impl Version {
         // The codec turns problems into warnings or an error, according to the strictness.
         let meta = registry().object_meta();
         let warnings = codec::decode_value(meta, Value::Null, problems, strictness)?.warnings;
-        Ok(Decoded { value, warnings })
+        Ok(Decoded::new(value, warnings))
     }
 
     /// Applies the schema's defaults.

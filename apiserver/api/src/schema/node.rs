@@ -114,6 +114,8 @@ pub enum Member<'a> {
 pub struct Checks {
     /// `format`; `None` if the format is unknown.
     pub format: Option<Format>,
+    /// `type` of an invalid schema, which no default has.
+    pub unknown_type: Option<Box<str>>,
     /// `maximum`
     pub maximum: Option<Number>,
     /// `exclusiveMaximum`

@@ -21,6 +21,8 @@ pub(crate) enum AddressError {
     NotACidr,
     #[error("must not have leading 0s in IP or prefix length")]
     LeadingZerosInCidr,
+    #[error("must not have an IPv4-mapped IPv6 address")]
+    Ipv4MappedInCidr,
     #[error("must not have bits set beyond the prefix length")]
     HostBits,
     #[error("must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)")]
@@ -83,6 +85,9 @@ pub(crate) fn check_cidr(text: &str) -> Result<(), AddressError> {
     if has_leading_zero(address) || bits.len() > 1 && bits.starts_with('0') {
         return Err(AddressError::LeadingZerosInCidr);
     }
+    if ip != ip.to_canonical() {
+        return Err(AddressError::Ipv4MappedInCidr);
+    }
     let host_mask = 1u128.checked_shl(width - length).map_or(u128::MAX, |bit| bit - 1);
     if width != length && number & host_mask != 0 {
         return Err(AddressError::HostBits);
@@ -112,22 +117,8 @@ pub(crate) fn check_interface_address(text: &str) -> Result<(), AddressError> {
     if is_canonical { Ok(()) } else { Err(AddressError::NotCanonicalInterfaceAddress(canonical)) }
 }
 
-/// Checks a CIDR block of a legacy field, which may have host bits set.
-pub(crate) fn check_legacy_cidr(text: &str) -> Result<(), AddressError> {
-    match check_cidr(text) {
-        Err(AddressError::HostBits) => Ok(()),
-        result => result,
-    }
-}
-
 pub(crate) fn validate_ip(text: &str, path: &Path<'_>, errors: &mut Errors) {
     if let Err(error) = check_ip(text) {
-        errors.invalid(path, text, &error.to_string());
-    }
-}
-
-pub(crate) fn validate_canonical_ip(text: &str, path: &Path<'_>, errors: &mut Errors) {
-    if let Err(error) = check_canonical_ip(text) {
         errors.invalid(path, text, &error.to_string());
     }
 }
@@ -168,13 +159,14 @@ pub(crate) fn validate_endpoint_ip(text: &str, path: &Path<'_>, errors: &mut Err
     }
 }
 
-/// Warns about an IPv6 address that is not in canonical form.
+/// Warns about an address that is not in canonical form.
 pub(crate) fn ip_warning(path: &str, text: &str) -> Option<String> {
-    match text.parse::<IpAddr>() {
-        Ok(ip) if ip.is_ipv6() && ip.to_string() != text => Some(format!(
+    let ip = parse_lenient(text)?.to_canonical();
+    match check_canonical_ip(text).err()? {
+        AddressError::NotCanonical(_) => Some(format!(
             "{path}: IPv6 address {text:?} should be in RFC 5952 canonical format (\"{ip}\")"
         )),
-        _ => None,
+        _ => Some(format!("{path}: non-standard IP address {text:?} is invalid: use \"{ip}\"")),
     }
 }
 

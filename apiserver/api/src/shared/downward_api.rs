@@ -78,7 +78,7 @@ pub(crate) fn validate_field_ref(
         return;
     }
     if POD_FIELDS.contains(&name) {
-        errors.one_of(&at, name, known);
+        errors.one_of(&at, if name == "spec.host" { "spec.nodeName" } else { name }, known);
     } else {
         let why = format!("error converting fieldPath: field label not supported: {name}");
         errors.invalid(&at, name, &why);
@@ -93,19 +93,23 @@ pub(crate) fn validate_resource_ref(source: &Value, path: &Path<'_>, errors: &mu
         errors.required(&at_resource, "");
         return;
     }
-    let huge = name.starts_with("limits.hugepages-") || name.starts_with("requests.hugepages-");
-    if !huge && !RESOURCES.contains(&name) {
+    if !is_resource(name) {
         errors.not_supported(&at_resource, name, &RESOURCES);
     }
     divisor(name, text(source, "divisor"), &path.child("divisor"), errors);
+}
+
+fn is_resource(name: &str) -> bool {
+    RESOURCES.contains(&name)
+        || name.starts_with("limits.hugepages-")
+        || name.starts_with("requests.hugepages-")
 }
 
 fn divisor(resource: &str, divisor: &str, path: &Path<'_>, errors: &mut Errors) {
     if matches!(divisor, "" | "0") {
         return;
     }
-    let known = ["cpu", "memory", "ephemeral-storage"].iter().any(|end| resource.ends_with(end));
-    if !known && !resource.contains("hugepages-") {
+    if !is_resource(resource) {
         return;
     }
     let known: &[&str] = if resource.ends_with("cpu") {
@@ -126,7 +130,7 @@ fn divisor(resource: &str, divisor: &str, path: &Path<'_>, errors: &mut Errors) 
             "only divisor's values 1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei are \
              supported with the memory resource"
         };
-        errors.invalid(path, divisor, what);
+        errors.invalid(path, resource, what);
     }
 }
 
@@ -154,6 +158,12 @@ pub(crate) fn validate_file(item: &Value, path: &Path<'_>, errors: &mut Errors) 
         let path = path.child("resourceFieldRef");
         if text(resource, "containerName").is_empty() {
             errors.required(&path.child("containerName"), "");
+            divisor(
+                text(resource, "resource"),
+                text(resource, "divisor"),
+                &path.child("divisor"),
+                errors,
+            );
         } else {
             validate_resource_ref(resource, &path, errors);
         }

@@ -1,5 +1,8 @@
 //! Image references: the pull policy that follows from the tag.
 
+/// Bytes of a repository without its host.
+const MAX_PATH: usize = 255;
+
 /// The default pull policy: images that can change without a new reference are always pulled.
 pub(crate) fn pull_policy(image: &str) -> &'static str {
     if tag(image) == "latest" { "Always" } else { "IfNotPresent" }
@@ -40,7 +43,12 @@ fn is_path(path: &str) -> bool {
                 b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'.' | b'_' | b'-')
             })
     };
-    parts[skip..].iter().all(component)
+    // Images of Docker Hub without a user are below `library/`.
+    let implied = if parts.len() == 1 { "library/".len() } else { 0 };
+    let is_id = path.len() == 64 && path.bytes().all(|b| b.is_ascii_hexdigit());
+    implied + parts[skip..].join("/").len() <= MAX_PATH
+        && !is_id
+        && parts[skip..].iter().all(component)
 }
 
 fn is_tag(tag: &str) -> bool {

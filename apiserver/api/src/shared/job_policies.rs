@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, has, integer, list, list_mut, object_mut, set_if_zero, text},
-    meta,
+    go_text, meta,
     status::{Errors, Path},
 };
 
@@ -92,7 +92,7 @@ fn exit_codes(codes: &Value, names: &[&str], path: &Path<'_>, errors: &mut Error
     let values: Vec<i64> = list(codes, "values").iter().filter_map(Value::as_i64).collect();
     let path = path.child("values");
     if values.is_empty() {
-        errors.invalid(&path, Value::Array(Vec::new()), "at least one value is required");
+        errors.invalid(&path, Value::Null, "at least one value is required");
     } else if values.len() > MAX_VALUES {
         errors.too_many(&path, values.len(), MAX_VALUES);
     }
@@ -134,7 +134,11 @@ pub(crate) fn validate_success_policy(spec: &Value, path: &Path<'_>, errors: &mu
     let policy = get(spec, "successPolicy");
     let path = path.child("successPolicy");
     if text(spec, "completionMode") != "Indexed" {
-        errors.invalid_raw(&path, go_policy(policy), "requires indexed completion mode");
+        errors.invalid_raw(
+            &path,
+            go_text::shown("io.k8s.api.batch.v1.SuccessPolicy", policy),
+            "requires indexed completion mode",
+        );
         return;
     }
     let rules = list(policy, "rules");
@@ -149,17 +153,6 @@ pub(crate) fn validate_success_policy(spec: &Value, path: &Path<'_>, errors: &mu
     for (at, rule) in rules.iter().enumerate() {
         success_rule(spec, rule, &path.index(at), errors);
     }
-}
-
-fn go_policy(policy: &Value) -> String {
-    let rules = list(policy, "rules").iter().map(|rule| {
-        format!(
-            "{{\"SucceededIndexes\":{},\"SucceededCount\":{}}}",
-            get(rule, "succeededIndexes"),
-            get(rule, "succeededCount")
-        )
-    });
-    format!("{{\"Rules\":[{}]}}", rules.collect::<Vec<_>>().join(","))
 }
 
 fn success_rule(spec: &Value, rule: &Value, path: &Path<'_>, errors: &mut Errors) {

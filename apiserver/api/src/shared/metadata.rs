@@ -157,7 +157,8 @@ pub(crate) fn validate_template(metadata: &Value, path: &Path<'_>, errors: &mut 
         !matches!(key.as_str(), "labels" | "annotations") && !value.is_null()
     });
     for (key, _) in others {
-        errors.forbidden(&path.child(key), "cannot be set");
+        // Upstream derives the path from the name in Go.
+        errors.forbidden(&path.child(if key == "uid" { "uID" } else { key }), "cannot be set");
     }
 }
 
@@ -173,13 +174,17 @@ pub(crate) fn validate_labels(holder: &Value, key: &str, path: &Path<'_>, errors
 
 pub(crate) fn validate_annotations(metadata: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.child("annotations");
-    let mut bytes = 0;
-    for (name, value) in entries(metadata, "annotations") {
+    for (name, _) in entries(metadata, "annotations") {
         errors.invalid_each(&path, name, meta::qualified_name(&name.to_lowercase()));
-        bytes += name.len() + value.as_str().map_or(0, str::len);
     }
-    if bytes > MAX_ANNOTATION_BYTES {
-        errors.too_long(&path, MAX_ANNOTATION_BYTES);
+    validate_annotations_size(get(metadata, "annotations"), &path, errors);
+}
+
+pub(crate) fn validate_annotations_size(annotations: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let sizes = entries(annotations, "")
+        .map(|(name, value)| name.len() + value.as_str().map_or(0, str::len));
+    if sizes.sum::<usize>() > MAX_ANNOTATION_BYTES {
+        errors.too_long(path, MAX_ANNOTATION_BYTES);
     }
 }
 

@@ -18,9 +18,24 @@ pub(crate) fn validate(selector: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     for (at, term) in terms.iter().enumerate() {
         validate_term(term, &path.index(at), errors);
+        label_values(term, &path.index(at), errors);
     }
 }
 
+fn label_values(term: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let path = path.child("matchExpressions");
+    for (index, rule) in list(term, "matchExpressions").iter().enumerate() {
+        for (at, value) in texts(rule, "values").into_iter().enumerate() {
+            errors.invalid_each(
+                &path.index(index).child("values").index(at),
+                value,
+                meta::label_value(value),
+            );
+        }
+    }
+}
+
+/// Validates a term, except for the values of labels, which can be anything in a preference.
 pub(crate) fn validate_term(term: &Value, path: &Path<'_>, errors: &mut Errors) {
     let under = path.child("matchExpressions");
     for (at, rule) in list(term, "matchExpressions").iter().enumerate() {
@@ -28,10 +43,6 @@ pub(crate) fn validate_term(term: &Value, path: &Path<'_>, errors: &mut Errors) 
         operator(rule, &path, errors);
         let key = text(rule, "key");
         errors.invalid_each(&path.child("key"), key, meta::label_key(key));
-        let values = path.child("values");
-        for (at, value) in texts(rule, "values").into_iter().enumerate() {
-            errors.invalid_each(&values.index(at), value, meta::label_value(value));
-        }
     }
     let under = path.child("matchFields");
     for (at, rule) in list(term, "matchFields").iter().enumerate() {

@@ -86,7 +86,6 @@ pub(crate) fn validate_inline(spec: &Value, path: &Path<'_>, errors: &mut Errors
             "may not specify volumeMode other than Filesystem in the context of inline volumes";
         errors.forbidden(&path.child("volumeMode"), why);
     }
-    attributes_class(spec, path, errors);
 }
 
 fn access_modes(spec: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -6,7 +6,7 @@ use crate::{
     fields::{get, list, object_mut},
     shared::{
         metadata,
-        pod_spec::{self, app_armor_annotations},
+        pod_spec::{self, annotations},
     },
     status::{Errors, Path},
 };
@@ -17,8 +17,9 @@ pub(crate) fn validate(template: &Value, path: &Path<'_>, errors: &mut Errors) {
     metadata::validate_annotations(metadata, path, errors);
     let under = path.child("spec");
     let spec = get(template, "spec");
-    app_armor_annotations::validate_annotations(metadata, spec, path, errors);
-    pod_spec::validate(spec, &under, errors);
+    annotations::validate(template, path, errors);
+    pod_spec::validate(spec, false, &under, errors);
+    annotations::validate_profiles_agree(template, &under, errors);
     if !list(spec, "ephemeralContainers").is_empty() {
         let why = "ephemeral containers not allowed in pod template";
         errors.forbidden(&under.child("ephemeralContainers"), why);

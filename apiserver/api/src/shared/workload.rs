@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{ensure_object, get, has, integer, is_empty, list, text},
+    meta,
     selector::Labels,
     shared::{label_selector, pod_template},
     status::{Errors, Path},
@@ -183,6 +184,23 @@ pub(crate) fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
         pod_template::warnings(get(new, "/spec/template"), "spec.template", &mut out);
     }
     out
+}
+
+/// Warns about the name of a new object that becomes part of host names.
+pub(crate) fn name_warning(new: &Value, old: Option<&Value>) -> Option<String> {
+    let messages = meta::dns1123_label(text(new, "/metadata/name"));
+    (old.is_none() && !messages.is_empty()).then(|| {
+        format!(
+            "metadata.name: this is used in Pod names and hostnames, which can result in surprising \
+             behavior; a DNS label is recommended: [{}]",
+            messages.join(" ")
+        )
+    })
+}
+
+/// Warns about the name and the template of an object that names its Pods after itself.
+pub(crate) fn name_and_template_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    name_warning(new, old).into_iter().chain(warnings(new, old)).collect()
 }
 
 pub(crate) fn replica_cells(row: &Row<'_>, selector: String) -> Vec<Value> {

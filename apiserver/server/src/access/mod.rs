@@ -25,6 +25,7 @@ pub(crate) mod node;
 pub(crate) mod rbac;
 pub mod request_header;
 pub(crate) mod rules;
+pub(crate) mod signers;
 pub(crate) mod static_tokens;
 pub(crate) mod subject_access_review;
 pub(crate) mod token_keys;

@@ -310,7 +310,7 @@ fn own_node(node: &str, wanted: &Attributes<'_>) -> Option<Decision> {
 }
 
 /// Collects the references of a Pod.
-fn refs(pod: &Value) -> Refs {
+pub(crate) fn refs(pod: &Value) -> Refs {
     let mut refs = Refs::new();
     let account = fields::text(pod, "/spec/serviceAccountName");
     refs.insert(("serviceaccounts", account.to_owned()));

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Review};
-use crate::access::Attributes;
+use crate::access::signers;
 use crate::fields;
 use crate::request_info::Subresource;
 
@@ -31,30 +31,10 @@ impl Plugin for CertificateApproval {
         }
         let (verb, what) = if approves { ("approve", "approve") } else { ("sign", "sign") };
         let signer = fields::text(old, "/spec/signerName");
-        if is_allowed(review, verb, signer).await {
+        if signers::is_allowed(&review.call.server.access, &review.call.user, verb, signer).await {
             return Ok(());
         }
         let why = format!("user not permitted to {what} requests with signerName {signer:?}");
         Err(review.forbidden(Some(new), &why))
     }
-}
-
-/// Whether the user has a verb on the signer or on all signers of its domain.
-pub(super) async fn is_allowed(review: &Review<'_>, verb: &str, signer: &str) -> bool {
-    let domain = signer.split('/').next().unwrap_or_default();
-    let wildcard = format!("{domain}/*");
-    for name in [signer, &wildcard] {
-        let wanted = Attributes {
-            verb,
-            is_resource: true,
-            group: GROUP,
-            resource: "signers",
-            name,
-            ..Attributes::default()
-        };
-        if review.call.server.access.decide(&review.call.user, &wanted).await.allowed {
-            return true;
-        }
-    }
-    false
 }

@@ -4,8 +4,8 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::certificate_approval::is_allowed;
 use super::{Operation, Plugin, Review};
+use crate::access::signers;
 use crate::fields;
 
 pub(super) struct ClusterTrustBundleAttest;
@@ -21,7 +21,8 @@ impl Plugin for ClusterTrustBundleAttest {
         let Some(bundle) = object else { return Ok(()) };
         let same = review.old.is_some_and(|old| old.get("spec") == bundle.get("spec"));
         let signer = fields::text(bundle, "/spec/signerName");
-        if signer.is_empty() || same || is_allowed(review, "attest", signer).await {
+        let (access, user) = (&review.call.server.access, &review.call.user);
+        if signer.is_empty() || same || signers::is_allowed(access, user, "attest", signer).await {
             return Ok(());
         }
         let why = format!("user not permitted to attest for signerName {signer:?}");

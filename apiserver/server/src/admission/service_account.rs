@@ -103,18 +103,8 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
     if !fields::text(pod, "/spec/serviceAccountName").is_empty() {
         return refuse("a mirror pod may not reference service accounts");
     }
-    let containers = ["/spec/containers", "/spec/initContainers"];
-    let containers = containers.into_iter().flat_map(|path| fields::list(pod, path));
-    let secret_env = |container: &Value| {
-        let env = fields::list(container, "/env").iter();
-        env.clone().any(|env| fields::has(env, "/valueFrom/secretKeyRef"))
-            || fields::list(container, "/envFrom").iter().any(|e| fields::has(e, "/secretRef"))
-    };
     let volumes = fields::list(pod, "/spec/volumes");
-    if volumes.iter().any(|volume| fields::has(volume, "/secret"))
-        || containers.into_iter().any(secret_env)
-        || !fields::list(pod, "/spec/imagePullSecrets").is_empty()
-    {
+    if crate::access::node::refs(pod).iter().any(|(resource, _)| *resource == "secrets") {
         return refuse("a mirror pod may not reference secrets");
     }
     let sources = volumes.iter().flat_map(|volume| fields::list(volume, "/projected/sources"));

@@ -3,7 +3,7 @@
 
 use api::schema::names::{self, Deletion};
 use api::status::Status;
-use client::{Client, DeleteOptions, Patch};
+use client::{Client, DeleteOptions};
 use http::Method;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -212,11 +212,6 @@ async fn register_services(
         {
             return Err(failed(error));
         }
-        let status = json!({"status": {"conditions": [{"type": "Available", "status": "True",
-            "reason": "Local", "message": "Local APIServices are always available",
-            "lastTransitionTime": api::meta::now_rfc3339()}]}});
-        let path = format!("{PATH}/{version}.{group}/status");
-        client.patch_path(&path, &Patch::Merge(status)).await.map_err(failed)?;
     }
     Ok(())
 }

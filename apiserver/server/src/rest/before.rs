@@ -50,7 +50,7 @@ pub(crate) fn unique_owners(call: &Call, object: &mut Value, patched: bool) {
         let uid = fields::text(owner, "/uid").to_owned();
         if !kept.contains(owner) {
             kept.push(owner.clone());
-        } else if !twice.contains(&uid) {
+        } else {
             twice.push(uid);
         }
     }
@@ -249,6 +249,7 @@ pub(crate) async fn validate(
         errors = findings.errors;
         findings.warnings.into_iter().for_each(|warning| call.warn(warning));
     }
+    errors.extend(super::empty_lists::validate(call, new));
     errors.extend(ctx.kind.strategy.validate(ctx, new, old));
     errors.splice(..0, forbidden);
     if errors.is_empty() {

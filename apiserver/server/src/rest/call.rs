@@ -9,8 +9,14 @@ use std::sync::{Arc, atomic::AtomicBool};
 use stdx::serve::Body;
 
 use crate::{
-    conversion, document, identity::UserInfo, kind::Kind, negotiate::Form,
-    request_info::RequestInfo, server::Server, storage::Item, strategy::Ctx,
+    conversion, document,
+    identity::UserInfo,
+    kind::Kind,
+    negotiate::{Form, Shape},
+    request_info::RequestInfo,
+    server::Server,
+    storage::Item,
+    strategy::Ctx,
 };
 
 /// Authorized request for a resource.
@@ -26,6 +32,8 @@ pub(crate) struct Call {
     pub form: Form,
     /// Warnings for the client.
     pub warnings: Mutex<Vec<String>>,
+    /// JSON pointers of the fields that the client sent as empty lists.
+    pub empty_lists: Mutex<Vec<String>>,
     /// The request has committed a transaction.
     pub has_written: AtomicBool,
 }
@@ -102,6 +110,7 @@ impl Call {
             body: self.body.clone(),
             form: self.form,
             warnings: Mutex::default(),
+            empty_lists: Mutex::default(),
             has_written: AtomicBool::default(),
         }
     }
@@ -113,6 +122,22 @@ impl Call {
         if !warnings.contains(&text) {
             warnings.push(text);
         }
+    }
+
+    /// Keeps the warnings and the empty lists of a decoded object, and returns the object.
+    pub(crate) fn keep_findings(&self, decoded: api::codec::Decoded) -> Value {
+        decoded.warnings.into_iter().for_each(|warning| self.warn(warning));
+        *self.empty_lists.lock() = decoded.empty_lists;
+        decoded.value
+    }
+
+    /// Converts stored objects to the version of this request. Those of a built-in kind's Table are converted with
+    /// their rows, because cells show what other versions lose.
+    pub(crate) async fn convert_read(&self, items: &mut [(Bytes, i64)]) -> Result<(), Status> {
+        if self.form.shape == Shape::Table && self.kind.is_built_in() {
+            return Ok(());
+        }
+        conversion::to_version(&self.kind, items).await
     }
 
     pub(crate) fn user_agent(&self) -> &str {

@@ -14,7 +14,7 @@ use crate::document;
 use crate::fields;
 use crate::negotiate::content_type;
 use crate::storage::{Item, Txn};
-use crate::strategy::Ctx;
+use crate::strategy::{Ctx, Propagation};
 
 /// Attempts after conflicts with other writers.
 const ATTEMPTS: usize = 16;
@@ -35,10 +35,16 @@ pub(crate) async fn delete(call: &Call) -> Result<Answer, Status> {
     let options = options(call)?;
     warn_of_orphans(call, &options);
     let name = call.info.name.clone();
-    let deleted = remove(call, &name, &options).await?;
     let rules = call.kind.strategy.rules();
+    if options.ignore_read_errors && !rules.has_unsafe_deletion {
+        let why = "no unsafe deleter provided, can not honor ignoreStoreReadErrorWithClusterBreakingPotential";
+        return Err(Status::internal(why));
+    }
+    let deleted = remove(call, &name, &options).await?;
     if !deleted.gone || rules.returns_deleted {
-        return Ok(Answer::object(deleted.object));
+        // Only the deprecated option gets a 202, so that other clients keep their 200.
+        let is_accepted = !deleted.gone && options.orphan == Some(false);
+        return Ok(Answer::object(deleted.object).code(if is_accepted { 202 } else { 200 }));
     }
     let resource = &call.kind.resource;
     let uid = fields::text(&deleted.object, "/metadata/uid");
@@ -273,7 +279,11 @@ fn ending(seconds: i64) -> String {
 /// Sets the garbage collector's finalizers by the propagation policy.
 fn set_policy(ctx: &Ctx<'_>, object: &mut Value, options: &DeleteOptions) {
     let has = |name: &str| fields::texts(object, "/metadata/finalizers").contains(&name);
-    let by_default = ctx.kind.strategy.rules().orphans;
+    let by_default = match ctx.kind.strategy.rules().propagation {
+        Propagation::Ignored => return,
+        Propagation::AfterMarking if !fields::has(object, "/metadata/deletionTimestamp") => return,
+        propagation => propagation == Propagation::Orphan,
+    };
     let (orphan, foreground) = match (options.orphan, options.policy.as_deref()) {
         (Some(orphan), _) => (orphan, false),
         (None, Some("Orphan")) => (true, false),

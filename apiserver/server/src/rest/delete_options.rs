@@ -14,6 +14,8 @@ pub(crate) struct DeleteOptions {
     pub uid: Option<String>,
     /// `preconditions.resourceVersion`
     pub revision: Option<String>,
+    /// The body has `preconditions`, even empty ones.
+    pub has_preconditions: bool,
     /// `orphanDependents`, deprecated.
     pub orphan: Option<bool>,
     /// `propagationPolicy`
@@ -39,6 +41,7 @@ impl DeleteOptions {
             grace,
             uid: text(preconditions.and_then(|p| p.get("uid"))),
             revision: text(preconditions.and_then(|p| p.get("resourceVersion"))),
+            has_preconditions: preconditions.is_some_and(Value::is_object),
             orphan: body.get("orphanDependents").and_then(Value::as_bool),
             policy: text(body.get("propagationPolicy")),
             dry_run: dry_run.filter_map(Value::as_str).map(str::to_owned).collect(),
@@ -56,6 +59,7 @@ impl DeleteOptions {
             grace: integer(query, "gracePeriodSeconds")?,
             uid: text("uid"),
             revision: text("resourceVersion"),
+            has_preconditions: false,
             orphan: flag("orphanDependents"),
             policy: text("propagationPolicy"),
             dry_run: query.all("dryRun").map(str::to_owned).collect(),
@@ -108,9 +112,7 @@ impl DeleteOptions {
             }
         }
         check_dry_run(&self.dry_run, &mut errors);
-        if errors.is_empty() {
-            self.check_unsafe(&mut errors);
-        }
+        self.check_unsafe(&mut errors);
         if errors.is_empty() {
             return Ok(());
         }
@@ -126,7 +128,10 @@ impl DeleteOptions {
             (self.policy.is_some(), ".propagationPolicy"),
             (self.orphan.is_some(), ".orphanDependents"),
             (self.grace.is_some(), ".gracePeriodSeconds"),
-            (self.uid.is_some() || self.revision.is_some(), ".preconditions"),
+            (
+                self.has_preconditions || self.uid.is_some() || self.revision.is_some(),
+                ".preconditions",
+            ),
         ];
         for (_, name) in others.into_iter().filter(|(set, _)| *set) {
             let text = format!("cannot be set together with {name}");

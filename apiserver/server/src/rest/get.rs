@@ -4,13 +4,13 @@ use api::status::Status;
 
 use super::list_options::revision;
 use super::{Answer, Call};
-use crate::conversion;
+
 use crate::storage::Item;
 
 pub(crate) async fn get(call: &Call) -> Result<Answer, Status> {
     let item = read(call).await?;
     let mut found = [(item.value, item.revision)];
-    conversion::to_version(&call.kind, &mut found).await?;
+    call.convert_read(&mut found).await?;
     let [(value, revision)] = found;
     Ok(Answer::stored(value, revision))
 }

@@ -69,8 +69,7 @@ fn decode_custom(call: &Call, version: &Version, strictness: Strictness) -> Resu
     let decoded = version.decode(&call.body, content, strictness).map_err(|error| {
         Status::bad_request(&error.message(&call.body, &TypeMeta::default(), call.kind.gvk()))
     })?;
-    decoded.warnings.into_iter().for_each(|warning| call.warn(warning));
-    Ok(decoded.value)
+    Ok(call.keep_findings(decoded))
 }
 
 /// Decodes the body as the given type.
@@ -100,12 +99,39 @@ pub(crate) fn decode_bytes(
     strictness: Strictness,
 ) -> Result<Value, Status> {
     let body = &call.body;
-    let decoded = codec::decode_kind((ty, gvk), body, content, strictness)
-        .map_err(|(error, meta)| Status::bad_request(&error.message(body, &meta, gvk)))?;
-    for warning in decoded.warnings {
-        call.warn(warning);
-    }
-    Ok(decoded.value)
+    let decoded =
+        codec::decode_kind((ty, gvk), body, content, strictness).map_err(|(error, meta)| {
+            let own = match error {
+                codec::Error::WrongKind(_) => {
+                    error_of_named_type(call, &meta, gvk, content, strictness)
+                }
+                _ => None,
+            };
+            Status::bad_request(&own.unwrap_or(error).message(body, &meta, gvk))
+        })?;
+    Ok(call.keep_findings(decoded))
+}
+
+/// Decodes a body of another kind or version as the type that it names, as upstream does before it rejects it.
+fn error_of_named_type(
+    call: &Call,
+    meta: &TypeMeta,
+    expected: Gvk<'_>,
+    content: ContentType,
+    strictness: Strictness,
+) -> Option<codec::Error> {
+    let kind = if meta.kind.is_empty() { expected.kind } else { &meta.kind };
+    let (group, version) = match meta.api_version.as_str() {
+        "" => (expected.group, expected.version),
+        named => api::facts::split_api_version(named),
+    };
+    let ty =
+        api::facts::registry().kind(group, version, kind).filter(|_| group != "meta.k8s.io")?;
+    // The failed conversion to another kind hides unknown fields.
+    let strictness = if kind == expected.kind { strictness } else { Strictness::Ignore };
+    codec::decode(ty, &call.body, content, strictness)
+        .map(|decoded| call.keep_findings(decoded))
+        .err()
 }
 
 /// 415 with the media types that upstream names, also for custom resources, which have no protobuf.

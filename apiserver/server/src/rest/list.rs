@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::list_options::{self, ListOptions, Match};
 use super::predicate::Predicate;
 use super::{Answer, Call, List, Payload, continue_token, get};
-use crate::conversion;
+
 use crate::storage::{self, Range, keys};
 
 /// Items per read from the store.
@@ -18,7 +18,7 @@ pub(crate) async fn list(call: &Call) -> Result<Answer, Status> {
     if let Some(control) = &call.server.flow_control {
         control.costs.observe(&call.info, &page);
     }
-    conversion::to_version(&call.kind, &mut page.items).await?;
+    call.convert_read(&mut page.items).await?;
     Ok(Answer { code: 200, payload: Payload::List(page) })
 }
 

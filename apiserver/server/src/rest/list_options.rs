@@ -39,14 +39,16 @@ impl ListOptions {
     /// Parses and validates the parameters.
     pub(crate) fn parse(info: &RequestInfo, watch: bool) -> Result<Self, Status> {
         let query = &info.query;
+        // Numbers are decoded before selectors are parsed.
+        let (limit, timeout) = (integer(query, "limit")?, integer(query, "timeoutSeconds")?);
         let mut options = Self {
             labels: labels(query)?,
             fields: fields(info)?,
-            limit: integer(query, "limit")?.unwrap_or(0).try_into().unwrap_or(0),
+            limit: limit.unwrap_or(0).try_into().unwrap_or(0),
             continue_token: query.text("continue").to_owned(),
             revision: query.text("resourceVersion").to_owned(),
             revision_match: Match::Unset,
-            timeout_seconds: integer(query, "timeoutSeconds")?.and_then(|n| n.try_into().ok()),
+            timeout_seconds: timeout.and_then(|n| n.try_into().ok()),
             bookmarks: query.flag("allowWatchBookmarks"),
             initial_events: query.get("sendInitialEvents").map(|_| query.flag("sendInitialEvents")),
         };

@@ -59,7 +59,7 @@ pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
     let write = if apply { write_options::Write::Apply } else { write_options::Write::Patch };
     let options = WriteOptions::parse(&call.info.query, write)?;
     let mut problems = Vec::new();
-    let patch = read(call, media, &mut problems);
+    let patch = read(call, media, options.strictness, &mut problems);
     crate::audit::request_body(&call.body);
     let manager = options.manager_or(call.user_agent());
     let patcher = Patcher { call, options: &options, manager, patch, problems };
@@ -85,17 +85,26 @@ fn media_type(call: &Call) -> &str {
     text.split(';').next().unwrap_or_default().trim()
 }
 
-fn read(call: &Call, media: &str, problems: &mut Vec<String>) -> Result<Patch, Status> {
+fn read(
+    call: &Call,
+    media: &str,
+    strictness: Strictness,
+    problems: &mut Vec<String>,
+) -> Result<Patch, Status> {
     let body = &call.body;
+    let is_lenient = strictness == Strictness::Ignore;
     match media {
         "application/json-patch+json" => {
-            let patch = JsonPatch::parse(body).map_err(refused)?;
+            let parse = if is_lenient { JsonPatch::parse_leniently } else { JsonPatch::parse };
+            let patch = parse(body).map_err(refused)?;
             let doubled = duplicates(body).into_iter().map(|text| format!("json patch {text}"));
             problems.extend(doubled.chain(patch.unknown()));
             Ok(Patch::Json(patch))
         }
         "application/merge-patch+json" => {
-            let patch = patch::merge::parse(body).map_err(refused)?;
+            let parse =
+                if is_lenient { patch::merge::parse_leniently } else { patch::merge::parse };
+            let patch = parse(body).map_err(refused)?;
             problems.extend(duplicates(body));
             Ok(Patch::Merge(patch))
         }
@@ -228,7 +237,7 @@ impl Patcher<'_> {
             Patch::Strategic(patch) => {
                 let mut new = strategic::apply(ty, live, patch).map_err(refused)?;
 
-                let quote = |_: &Value| strategic::printed(live, patch);
+                let quote = |_: &Value| strategic::printed(ty, live, patch);
                 patch::convertible(ty, &new).map_err(|why| unfit(&quote(&new), &why))?;
                 // A strategic merge patch can't change apiVersion and kind.
                 for key in ["/apiVersion", "/kind"] {
@@ -259,7 +268,7 @@ impl Patcher<'_> {
     ) -> Result<codec::Decoded, codec::Error> {
         match &self.call.kind.custom {
             Some(custom) => custom.version().decode_value(new, Vec::new(), strictness),
-            None if fields::text(&new, "/apiVersion").is_empty() => Ok(unversioned(&new)),
+            None if matches!(fields::text(&new, "/apiVersion"), "" | "/") => Ok(unversioned(&new)),
             None => codec::decode_value(self.call.kind.ty(), new, Vec::new(), strictness),
         }
     }
@@ -277,7 +286,12 @@ impl Patcher<'_> {
         };
         let decoded = self.decode_value(new.clone(), strictness);
         let decoded = decoded.map_err(|error| unfit(&quote(&new), &error.to_string()))?;
-        let problems: Vec<String> = self.problems.iter().cloned().chain(decoded.warnings).collect();
+        let unknown = match &self.patch {
+            Ok(Patch::Strategic(_)) => patch::unknown_fields(self.call.kind.ty(), &new),
+            _ => decoded.warnings,
+        };
+        let problems: Vec<String> = self.problems.iter().cloned().chain(unknown).collect();
+        *self.call.empty_lists.lock() = decoded.empty_lists;
         if self.options.strictness == Strictness::Strict && !problems.is_empty() {
             let error = codec::Error::Strict(problems);
             return Err(unfit(&quote(&new), &error.to_string()));
@@ -299,11 +313,17 @@ impl Patcher<'_> {
         if !self.call.kind.is_built_in() {
             return None;
         }
-        let (api_version, kind) = match codec::type_meta(new) {
+        let meta = match new {
+            Value::Object(_) => codec::type_meta(new),
+            other => codec::peek(other.to_string().as_bytes(), ContentType::Json),
+        };
+        let (api_version, kind) = match meta {
             Ok(meta) => (meta.api_version, meta.kind),
             Err(error) => return Some(error.to_string()),
         };
-        let (api_version, kind) = (api_version.as_str(), kind.as_str());
+        // An empty group is not part of the version's name.
+        let (api_version, kind) =
+            (api_version.strip_prefix('/').unwrap_or(&api_version), kind.as_str());
         let gvk = self.call.kind.gvk();
         // A missing kind is that of the request.
         let kind = if kind.is_empty() { gvk.kind } else { kind };
@@ -379,7 +399,7 @@ impl Patcher<'_> {
                 }
             }
         }
-        Ok(decoded.value)
+        Ok(call.keep_findings(decoded))
     }
 
     /// Checks that the patch has not changed name and namespace.
@@ -423,7 +443,7 @@ fn unversioned(document: &Value) -> codec::Decoded {
     let names = document.as_object().into_iter().flat_map(Map::keys);
     let unknown = names.filter(|name| !matches!(name.as_str(), "apiVersion" | "kind"));
     let warnings = unknown.map(|name| format!("unknown field {name:?}")).collect();
-    codec::Decoded { value: Value::Object(Map::new()), warnings }
+    codec::Decoded::new(Value::Object(Map::new()), warnings)
 }
 
 /// Permission that creation by server-side apply needs.

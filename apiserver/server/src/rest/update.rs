@@ -69,8 +69,8 @@ impl Replace {
 pub(crate) async fn update(call: &Call) -> Result<Answer, Status> {
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Update)?;
     let mut object = input::object(call, options.strictness)?;
-    input::check_given_name(call, &object)?;
     input::check_namespace(call, &mut object)?;
+    input::check_given_name(call, &object)?;
     input::check_name(call, &mut object)?;
     replace(call, object, &options).await
 }

@@ -35,6 +35,7 @@ pub(super) async fn admit(
         body: Bytes::new(),
         form: Form::default(),
         warnings: Default::default(),
+        empty_lists: Default::default(),
         has_written: Default::default(),
     };
     admission::mutate(&call, Operation::Connect, Some(&mut options), None, false).await?;

@@ -66,6 +66,9 @@ pub fn encode_watch_event(event_type: &str, object: &[u8]) -> Vec<u8> {
 
 /// Decodes the envelope of a body.
 pub fn decode_envelope(bytes: &[u8]) -> Result<Envelope, Error> {
+    if bytes.is_empty() {
+        return Err(Error::Protobuf("empty data".to_owned()));
+    }
     let Some(message) = bytes.strip_prefix(MAGIC) else {
         return Err(Error::Protobuf(
             "provided data does not appear to be a protobuf message, expected prefix \

@@ -8,7 +8,7 @@ use crate::{
     cron::Schedule,
     fields::{get, has, integer, object_mut, set_if_null, set_if_zero, text},
     kinds::definition::{KindDef, StatusMetadata},
-    shared::{job_policies, job_spec, label_selector, pod_template},
+    shared::{job_policies, job_spec, label_selector, pod_template, workload},
     status::{Errors, Path},
     table::row::{NONE, Row, UNSET},
 };
@@ -121,7 +121,7 @@ fn defaults(object: &mut Value) {
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let mut out = Vec::new();
+    let mut out = Vec::from_iter(workload::name_warning(new, old));
     if old.is_none_or(|old| old.get("spec") != new.get("spec")) {
         let path = "spec.jobTemplate.spec.template";
         pod_template::warnings(get(new, "/spec/jobTemplate/spec/template"), path, &mut out);

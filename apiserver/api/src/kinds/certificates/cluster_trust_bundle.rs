@@ -15,7 +15,8 @@ use crate::{
 pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed("certificates.k8s.io"),
     kind: Cow::Borrowed("ClusterTrustBundle"),
-    name_rule: name_errors,
+    // The rule depends on the signer.
+    name_rule: metadata::any,
     validate_create,
     validate_update,
     cells,
@@ -36,20 +37,14 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 fn names(object: &Value, errors: &mut Errors) {
     let metadata = Path::new("metadata");
     let signer = text(get(object, "spec"), "signerName");
-    let prefix = format!("{}:", signer.replace('/', ":"));
-    for key in ["generateName", "name"] {
+    for (key, is_prefix) in [("generateName", true), ("name", false)] {
         let name = text(get(object, "metadata"), key);
-        if name.is_empty() {
-            continue;
-        }
-        if signer.is_empty() && name.contains(':') {
-            let why = "ClusterTrustBundle without signer name must not have \":\" in its name";
-            errors.invalid(&metadata.child(key), name, why);
-        } else if !signer.is_empty() && !name.starts_with(&prefix) {
-            let why = format!(
-                "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
+        if !name.is_empty() {
+            errors.invalid_each(
+                &metadata.child(key),
+                name,
+                signer_name::bundle_name_errors(signer, name, is_prefix),
             );
-            errors.invalid(&metadata.child(key), name, &why);
         }
     }
     if !signer.is_empty() {
@@ -106,14 +101,6 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     let path = Path::new("spec");
     if text(now, "signerName") != text(before, "signerName") {
         errors.invalid(&path.child("signerName"), text(now, "signerName"), "field is immutable");
-    }
-}
-
-/// The name may have the signer's name and a colon before it.
-fn name_errors(name: &str, prefix: bool) -> Vec<String> {
-    match name.rsplit_once(':') {
-        Some((_, last)) => metadata::subdomain(last, prefix),
-        None => metadata::subdomain(name, prefix),
     }
 }
 

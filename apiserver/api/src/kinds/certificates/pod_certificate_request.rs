@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 use crate::{
-    fields::{entries, get, integer, list, text},
+    fields::{get, integer, list, text},
     kinds::definition::KindDef,
     meta,
     shared::{pem, signer_name},
@@ -45,21 +45,12 @@ fn validate_create(object: &Value, errors: &mut Errors) {
             errors.too_long(&path.child(uid), MAX_UID);
         }
     }
-    let keys = path.child("unverifiedUserAnnotations");
-    for (key, _) in entries(spec, "unverifiedUserAnnotations") {
-        let messages = meta::qualified_name(&key.to_lowercase());
-        if messages.is_empty() && !key.contains('/') {
-            let why = "must be a domain-prefixed key (such as \"acme.io/foo\")";
-            errors.invalid(&keys, key.as_str(), why);
-        }
-        errors.invalid_each(&keys, key, messages);
-    }
+    signer_name::validate_user_annotations(spec, "unverifiedUserAnnotations", &path, errors);
     let Some(seconds) = integer(spec, "maxExpirationSeconds") else {
         errors.required(&path.child("maxExpirationSeconds"), "must be set");
         return;
     };
-    let max =
-        if text(spec, "signerName").starts_with("kubernetes.io/") { 86_400 } else { 7_862_400 };
+    let max = signer_name::max_lifetime(text(spec, "signerName"));
     if !(3600..=max).contains(&seconds) {
         let why = format!("must be in the range [3600, {max}]");
         errors.invalid(&path.child("maxExpirationSeconds"), seconds, &why);
@@ -91,29 +82,41 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         let mut all = list(status, "conditions").iter();
         all.any(|c| results.contains(&text(c, "type")) && text(c, "status") == "True")
     };
-    if is_final(before) {
-        let why = "immutable after PodCertificateRequest is issued, denied, or failed";
-        errors.invalid_omitted(&path, why);
-        return;
-    }
+
     let under = path.child("conditions.");
-    let count = errors.len();
+    let (count, mut has_result) = (errors.len(), false);
     for (at, one) in list(now, "conditions").iter().enumerate() {
         let path = under.index(at);
         let kind = text(one, "type");
         if results.contains(&kind) {
+            if std::mem::replace(&mut has_result, true) {
+                let why = r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#;
+                errors.invalid(&path.child("type"), kind, why);
+            }
             errors.one_of(&path.child("status"), text(one, "status"), &["True"]);
         } else {
             errors.not_supported(&path.child("type"), kind, &results);
         }
     }
     crate::shared::conditions::validate(list(now, "conditions"), &path.child("conditions"), errors);
-    if errors.len() == count && !is_final(now) {
-        errors.invalid_omitted(
-            &path,
-            r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#,
-        );
-    }
+    let is_issued = list(now, "conditions").iter().any(|one| one["type"] == "Issued");
+    let has_other_fields = now
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(key, value)| key != "conditions" && !value.is_null());
+    let why = if errors.len() > count {
+        return;
+    } else if is_final(before) {
+        "immutable after PodCertificateRequest is issued, denied, or failed"
+    } else if !is_final(now) {
+        r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#
+    } else if !is_issued && has_other_fields {
+        "non-condition status fields must be empty when denying or failing the PodCertificateRequest"
+    } else {
+        return;
+    };
+    errors.invalid_omitted(&path, why);
 }
 
 fn cells(row: &Row<'_>) -> Vec<Value> {

@@ -8,10 +8,7 @@ use crate::{
     fields::{has, integer, list, list_mut, set_if_zero, text},
     kinds::definition::KindDef,
     meta,
-    shared::{
-        addresses::{self, AddressError},
-        ports::PROTOCOLS,
-    },
+    shared::{addresses, ports::PROTOCOLS},
     status::{Errors, Path},
     table::row::{MAX_SHOWN, NONE, Row, few, plain},
 };
@@ -45,10 +42,10 @@ fn validate_create(object: &Value, errors: &mut Errors) {
 
 fn address(address: &Value, path: &Path<'_>, errors: &mut Errors) {
     let ip = text(address, "ip");
-    let before = errors.len();
+
     addresses::validate_ip(ip, &path.child("ip"), errors);
     let host = text(address, "hostname");
-    let strict = errors.len() == before;
+
     if !host.is_empty() {
         errors.invalid_each(&path.child("hostname"), host, meta::dns1123_label(host));
     }
@@ -56,10 +53,7 @@ fn address(address: &Value, path: &Path<'_>, errors: &mut Errors) {
         let node = text(address, "nodeName");
         errors.invalid_each(&path.child("nodeName"), node, meta::dns1123_subdomain(node));
     }
-    let leading_zero = !strict && addresses::check_ip(ip) == Err(AddressError::LeadingZeros);
-    if !leading_zero {
-        addresses::validate_endpoint_ip(ip, &path.child("ip"), errors);
-    }
+    addresses::validate_endpoint_ip(ip, &path.child("ip"), errors);
 }
 
 fn ports(subset: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -63,9 +63,8 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         put(&mut bare, "storageClassName", get(before, "storageClassName"));
     }
     if bound {
-        let requests = get(before, "/resources/requests").clone();
-        if let Some(resources) = bare.get_mut("resources") {
-            put(resources, "requests", &requests);
+        if let Some(requests) = bare.pointer_mut("/resources/requests") {
+            put(requests, "storage", get(before, "/resources/requests/storage"));
         }
         put(&mut bare, "volumeAttributesClassName", get(before, "volumeAttributesClassName"));
     }

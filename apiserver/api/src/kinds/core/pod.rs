@@ -2,8 +2,9 @@
 
 mod app_armor;
 mod cells;
+mod container_statuses;
 mod label_keys;
-mod mirror;
+
 mod resources;
 mod status;
 mod update;
@@ -24,7 +25,7 @@ use crate::{
     kinds::definition::KindDef,
     meta,
     shared::{
-        pod_spec::{self, app_armor_annotations},
+        pod_spec::{self, annotations},
         singular_field,
     },
     status::{Errors, Path},
@@ -46,15 +47,9 @@ pub(crate) const DEFINITION: KindDef = KindDef {
 fn validate_create(pod: &Value, errors: &mut Errors) {
     let path = Path::new("spec");
     let spec = get(pod, "spec");
-    app_armor_annotations::validate_annotations(
-        get(pod, "metadata"),
-        spec,
-        &Path::new("metadata"),
-        errors,
-    );
-    pod_spec::validate(spec, &path, errors);
-    mirror::validate(pod, errors);
-    app_armor::validate(pod, &path, errors);
+    annotations::validate(pod, &Path::new("metadata"), errors);
+    pod_spec::validate(spec, annotations::is_mirror(pod), &path, errors);
+    annotations::validate_profiles_agree(pod, &path, errors);
     image_blanks(spec, &path, errors);
     claim_names(pod, &path, errors);
     service_account_tokens(spec, &path, errors);
@@ -71,14 +66,14 @@ fn validate_create(pod: &Value, errors: &mut Errors) {
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     if get(new, "spec") != get(old, "spec") {
         let path = Path::new("spec");
-        pod_spec::validate(get(new, "spec"), &path, errors);
+        pod_spec::validate(get(new, "spec"), annotations::is_mirror(new), &path, errors);
+        annotations::validate(new, &Path::new("metadata"), errors);
         service_account_tokens(get(new, "spec"), &path, errors);
         image_blanks(get(new, "spec"), &path, errors);
         claim_names(new, &path, errors);
         update::validate_spec(get(new, "spec"), get(old, "spec"), errors);
     }
-    mirror::validate(new, errors);
-    mirror::validate_update(new, old, errors);
+    annotations::validate_update(new, old, errors);
 }
 
 /// Volumes can have tokens only of the Pod's service account.
@@ -100,16 +95,15 @@ fn service_account_tokens(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// Images of Pods, unlike those of templates, can't have spaces around them.
+/// Validates the images of the containers that a new Pod can have.
 fn image_blanks(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     for key in ["containers", "initContainers"] {
-        let path = path.child(key);
         for (at, container) in list(spec, key).iter().enumerate() {
-            let image = text(container, "image");
-            if image.trim() != image {
-                let why = "must not have leading or trailing whitespace";
-                errors.invalid(&path.index(at).child("image"), image, why);
-            }
+            pod_spec::containers::validate_image_blanks(
+                container,
+                &path.child(key).index(at),
+                errors,
+            );
         }
     }
 }
@@ -148,6 +142,9 @@ fn defaults(object: &mut Value) {
     }
     let Some(inner) = object_mut(object, "spec") else { return };
     pod_spec::set_defaults(inner);
+    if inner["terminationGracePeriodSeconds"].as_i64().is_some_and(|seconds| seconds < 0) {
+        inner["terminationGracePeriodSeconds"] = 1.into();
+    }
     for key in ["containers", "initContainers"] {
         for container in list_mut(inner, key) {
             requests_from_limits(container);

@@ -19,7 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create,
     validate_update,
-    warnings: workload::warnings,
+    warnings: workload::name_and_template_warnings,
     cells,
     ..KindDef::DEFAULT
 };

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{
     fields::{
         ensure_object, get, integer, is_empty, is_zero, list, list_mut, object_mut, set_if_null,
-        set_if_zero, text,
+        set_if_zero, text, texts,
     },
     kinds::definition::{KindDef, NoEffect},
     meta,
@@ -32,6 +32,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     },
     validate_create,
     validate_update,
+    warnings,
     cells,
     no_effect: Some(NoEffect::field(
         "spec.loadBalancerSourceRanges",
@@ -181,18 +182,13 @@ fn annotations(object: &Value, errors: &mut Errors) {
     let ranges = "service.beta.kubernetes.io/load-balancer-source-ranges";
     let balanced = text(get(object, "spec"), "type") == "LoadBalancer";
     let unset = list(get(object, "spec"), "loadBalancerSourceRanges").is_empty();
-    if let Some(value) = get_one(ranges).and_then(Value::as_str) {
+    if let Some(value) = get_one(ranges).and_then(Value::as_str).filter(|_| unset) {
         if !balanced {
             let why = "may only be used when `type` is 'LoadBalancer'";
             errors.forbidden(&path.key(ranges), why);
         }
         for range in value.trim().split(',').map(str::trim).filter(|range| !range.is_empty()) {
-            if let Err(error) = addresses::check_cidr(range)
-                && balanced
-                && unset
-            {
-                errors.invalid(&path.key(ranges), range, &error.to_string());
-            }
+            addresses::validate_cidr(range, &path.key(ranges), errors);
         }
     }
     let (old, new) =
@@ -260,6 +256,23 @@ fn defaults(object: &mut Value) {
             set_if_null(entry, "ipMode", "VIP");
         }
     }
+}
+
+/// Warns about addresses that are not in canonical form. The server's strategy warns about fields without effect.
+fn warnings(new: &Value, _old: Option<&Value>) -> Vec<String> {
+    let spec = get(new, "spec");
+    let mut out = Vec::new();
+    for (key, warning) in [
+        ("clusterIPs", addresses::ip_warning as fn(&str, &str) -> Option<String>),
+        ("externalIPs", addresses::ip_warning),
+        ("loadBalancerSourceRanges", addresses::cidr_warning),
+    ] {
+        for (at, address) in texts(spec, key).into_iter().enumerate() {
+            out.extend(warning(&format!("spec.{key}[{at}]"), address));
+        }
+    }
+    out.extend(addresses::ip_warning("spec.loadBalancerIP", text(spec, "loadBalancerIP")));
+    out
 }
 
 fn cells(row: &Row<'_>) -> Vec<Value> {

@@ -35,17 +35,17 @@ const MAX_PORTS: usize = 20_000;
 const MAX_HINTS: usize = 8;
 
 fn validate_create(object: &Value, errors: &mut Errors) {
-    let kind = text(object, "addressType");
-    let path = Path::new("addressType");
-    match kind {
-        "" => errors.required(&path, ""),
-        kind => errors.one_of(&path, kind, &ADDRESS_TYPES),
-    }
+    errors.required_one_of(&Path::new("addressType"), text(object, "addressType"), &ADDRESS_TYPES);
     ports(object, errors);
+    endpoints(object, errors);
+}
+
+fn endpoints(object: &Value, errors: &mut Errors) {
+    let kind = text(object, "addressType");
     let path = Path::new("endpoints");
     let all = list(object, "endpoints");
     if all.len() > MAX_ENDPOINTS {
-        errors.too_many(&path, all.len(), MAX_ENDPOINTS);
+        return errors.too_many(&path, all.len(), MAX_ENDPOINTS);
     }
     for (index, endpoint) in all.iter().enumerate() {
         self::endpoint(endpoint, kind, &path.index(index), errors);
@@ -76,19 +76,17 @@ fn address(address: &str, kind: &str, under: &Path<'_>, index: usize, errors: &m
     let path = under.index(index);
     match kind {
         "IPv4" | "IPv6" => {
-            let before = errors.len();
-            addresses::validate_canonical_ip(address, &path, errors);
-            let parsed = address.parse::<std::net::IpAddr>();
-            if let Ok(ip) = parsed
-                && ip.is_ipv4() != (kind == "IPv4")
-            {
-                let article = format!("must be an {kind} address");
-                errors.invalid(under, address, &article);
-                return;
+            if let Err(error) = if kind == "IPv4" {
+                addresses::check_ip(address)
+            } else {
+                addresses::check_canonical_ip(address)
+            } {
+                return errors.invalid(&path, address, &error.to_string());
             }
-            if errors.len() == before {
-                addresses::validate_endpoint_ip(address, &path, errors);
+            if address.contains(':') == (kind == "IPv4") {
+                errors.invalid(under, address, &format!("must be an {kind} address"));
             }
+            addresses::validate_endpoint_ip(address, &path, errors);
         }
         "FQDN" if address.is_empty() => errors.required(&path, ""),
         "FQDN" => {
@@ -163,11 +161,13 @@ fn ports(object: &Value, errors: &mut Errors) {
 }
 
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    if get(new, "addressType") == get(old, "addressType") {
-        validate_create(new, errors);
-    } else {
-        let path = Path::new("addressType");
-        errors.one_of(&path, text(new, "addressType"), &ADDRESS_TYPES);
+    let path = Path::new("addressType");
+    errors.required_one_of(&path, text(new, "addressType"), &ADDRESS_TYPES);
+    ports(new, errors);
+    if get(new, "endpoints") != get(old, "endpoints") {
+        endpoints(new, errors);
+    }
+    if get(new, "addressType") != get(old, "addressType") {
         errors.invalid(&path, Value::Null, "field is immutable");
     }
 }
@@ -180,10 +180,22 @@ fn defaults(object: &mut Value) {
 }
 
 fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut out = Vec::new();
     if old.is_none() && text(new, "addressType") == "FQDN" {
-        return vec!["spec.addressType: FQDN endpoints are deprecated".to_owned()];
+        out.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
     }
-    Vec::new()
+    // Addresses of the other types are valid only in canonical form.
+    if text(new, "addressType") == "FQDN" {
+        for (i, endpoint) in list(new, "endpoints").iter().enumerate() {
+            for (j, address) in texts(endpoint, "addresses").into_iter().enumerate() {
+                out.extend(addresses::ip_warning(
+                    &format!("endpoints[{i}].addresses[{j}]"),
+                    address,
+                ));
+            }
+        }
+    }
+    out
 }
 
 fn cells(row: &Row<'_>) -> Vec<Value> {

@@ -28,10 +28,11 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     let path = Path::new("spec");
     let controller = text(spec, "controller");
     let at = path.child("controller");
+    if controller.len() > 250 {
+        errors.too_long(&at, 250);
+    }
     if controller.is_empty() {
         errors.required(&at, "");
-    } else if controller.len() > 250 {
-        errors.too_long(&at, 250);
     } else {
         domain_path::validate(controller, &at, errors);
     }

@@ -119,7 +119,7 @@ fn ip_block(block: &Value, path: &Path<'_>, errors: &mut Errors) {
         errors.required(&path.child("cidr"), "");
         return;
     }
-    if let Err(error) = addresses::check_legacy_cidr(range) {
+    if let Err(error) = addresses::check_cidr(range) {
         errors.invalid(&path.child("cidr"), range, &error.to_string());
         return;
     }
@@ -127,7 +127,7 @@ fn ip_block(block: &Value, path: &Path<'_>, errors: &mut Errors) {
     let under = path.child("except");
     for (index, except) in texts(block, "except").into_iter().enumerate() {
         let path = under.index(index);
-        if let Err(error) = addresses::check_legacy_cidr(except) {
+        if let Err(error) = addresses::check_cidr(except) {
             errors.invalid(&path, except, &error.to_string());
             continue;
         }

@@ -44,7 +44,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     }
     let six: Vec<bool> = texts(spec, "cidrs")
         .into_iter()
-        .filter(|range| range.contains('/'))
+        .filter(|range| addresses::is_cidr(range))
         .map(|range| range.contains(':'))
         .collect();
     if six.len() == 2 && six[0] == six[1] {

@@ -58,7 +58,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     }
     if let Some(policy) = get(object, "preemptionPolicy").as_str() {
         let known = ["PreemptLowerPriority", "Never"];
-        errors.one_of(&Path::new("preemptionPolicy"), policy, &known);
+        errors.required_one_of(&Path::new("preemptionPolicy"), policy, &known);
     }
 }
 

@@ -32,10 +32,8 @@ const MAX_METADATA_BYTES: usize = 256 << 10;
 const MAX_MESSAGE: usize = 1024;
 
 fn validate_create(object: &Value, errors: &mut Errors) {
-    let spec = get(object, "spec");
-    let path = Path::new("spec");
-    let at = path.child("attacher");
-    match text(spec, "attacher") {
+    let at = Path::new("spec.attacher");
+    match text(object, "/spec/attacher") {
         "" => errors.required(&at, ""),
         name => {
             if name.len() > MAX_ATTACHER {
@@ -44,6 +42,12 @@ fn validate_create(object: &Value, errors: &mut Errors) {
             errors.invalid_each(&at, name, devices::driver_name_errors(name));
         }
     }
+    node_source_and_status(object, errors);
+}
+
+fn node_source_and_status(object: &Value, errors: &mut Errors) {
+    let spec = get(object, "spec");
+    let path = Path::new("spec");
     let node = text(spec, "nodeName");
     errors.invalid_each(&path.child("nodeName"), node, meta::dns1123_subdomain(node));
     let source = get(spec, "source");
@@ -103,7 +107,9 @@ fn status(object: &Value, errors: &mut Errors) {
 }
 
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    validate_create(new, errors);
+    // Declarative validation ends at a changed spec, so hand-written validation reports the attacher.
+    devices::validate_driver(text(new, "/spec/attacher"), &Path::new("spec.attacher"), errors);
+    node_source_and_status(new, errors);
     if get(new, "spec") != get(old, "spec") {
         errors.declarative(|errors| {
             errors.invalid(&Path::new("spec"), Value::Null, "field is immutable");

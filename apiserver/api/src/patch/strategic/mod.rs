@@ -48,17 +48,30 @@ pub fn apply(ty: Ty<'_>, object: &Value, patch: &Value) -> Result<Value, Error> 
 }
 
 /// Formats a patch for an error. Upstream quotes it after the merge, which removes nulls from the values that it adds.
-pub fn printed(object: &Value, patch: &Value) -> String {
-    fn merged(object: &Value, patch: &mut Value) {
-        match (object, patch) {
-            (Value::Object(_), Value::Object(patch)) => {
-                patch.iter_mut().for_each(|(key, value)| merged(&object[key], value))
+pub fn printed(ty: Ty<'_>, object: &Value, patch: &Value) -> String {
+    let mut patch = patch.clone();
+    drop_added_nulls(Some(ty), object, &mut patch);
+    super::printed(&patch)
+}
+
+fn drop_added_nulls(ty: Option<Ty<'_>>, object: &Value, patch: &mut Value) {
+    let (Value::Object(_), Value::Object(changes)) = (object, &mut *patch) else {
+        return directives::drop_nulls(patch);
+    };
+    for (name, change) in changes {
+        let rule = rule::MergeRule::of(ty, name).ok();
+        let ty = rule.as_ref().and_then(|rule| rule.ty);
+        let (Value::Array(items), Value::Array(changed)) = (&object[name], &mut *change) else {
+            drop_added_nulls(ty, &object[name], change);
+            continue;
+        };
+        let Some(key) = rule.filter(|rule| rule.merges_items).map(|rule| rule.key) else {
+            continue;
+        };
+        for change in changed.iter_mut().filter(|change| change.is_object()) {
+            if let Some(item) = items.iter().find(|item| item[key] == change[key]) {
+                drop_added_nulls(ty, item, change);
             }
-            (Value::Array(_), Value::Array(_)) => {}
-            (_, added) => directives::drop_nulls(added),
         }
     }
-    let mut patch = patch.clone();
-    merged(object, &mut patch);
-    super::printed(&patch)
 }

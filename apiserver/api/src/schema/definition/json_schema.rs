@@ -11,6 +11,10 @@ impl<'s> Schema<'s> {
         value.as_object().map(Schema)
     }
 
+    pub(super) fn to_value(self) -> Value {
+        Value::Object(self.0.clone())
+    }
+
     /// Value of a keyword; `None` if it is Go's zero value.
     pub(super) fn get(self, key: &str) -> Option<&'s Value> {
         self.0.get(key).filter(|value| match value {

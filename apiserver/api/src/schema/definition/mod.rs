@@ -40,7 +40,7 @@ pub fn validate(definition: &Value, old: Option<&Value>, engine: &dyn Engine) ->
     let mut report = Report::default();
     let text = |path: &str| fields::text(definition, path);
     let name = format!("{}.{}", text("/spec/names/plural"), text("/spec/group"));
-    if old.is_none() && meta::name(definition) != name {
+    if old.is_none() && !meta::name(definition).is_empty() && meta::name(definition) != name {
         let why = "must be spec.names.plural+\".\"+spec.group";
         report.add(|| FieldError::invalid("metadata.name", meta::name(definition), why));
     }
@@ -140,8 +140,12 @@ fn stored_versions(definition: &Value, report: &mut Report) {
     }
     let versions = fields::list(definition, "/spec/versions");
     let name = |version| -> &str { fields::text(version, "/name") };
-    for version in versions.iter().filter(|version| fields::flag(version, "/storage")) {
-        if !stored.contains(&name(version)) {
+    let mut unmatched = stored.clone();
+    for version in versions {
+        // A stored version matches only the first of several versions with its name.
+        let is_stored = unmatched.contains(&name(version));
+        unmatched.retain(|stored| *stored != name(version));
+        if fields::flag(version, "/storage") && !is_stored {
             let why = format!("must have the storage version {}", name(version));
             report.add(|| FieldError::invalid(FIELD, shown(), &why));
         }

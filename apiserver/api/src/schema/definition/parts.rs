@@ -141,6 +141,11 @@ pub(super) fn selectable(versions: &[&Value], place: &str, report: &mut Report) 
     let mark = report.mark();
     for version in versions {
         let schema = version.pointer("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
+        if schema.is_null() {
+            let why = "may only be set when `version.schema.openAPIV3Schema` is not included";
+            report.add(|| FieldError::invalid(place, "", why));
+            continue;
+        }
         selectable_in(selectable, schema, place, report);
     }
     report.deduplicate(mark);

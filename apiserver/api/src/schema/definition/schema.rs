@@ -161,7 +161,13 @@ impl Walker<'_> {
         }
         lists::check(schema, path, &mut self.report);
         if schema.has(RULES) {
-            rules::check_texts(schema, place.node, path, &mut self.report);
+            let own = place
+                .node
+                .is_none()
+                .then(|| compile::compile(&mut Pool::default(), &schema.to_value()));
+            // Field paths are checked wherever the schema by itself is structural.
+            let node = place.node.or(own.as_deref()).filter(|_| unsupported_key(schema).is_none());
+            rules::check_texts(schema, node, path, &mut self.report);
             if let (Some(compiler), Some(node)) = (&mut self.compiler, place.node)
                 && !self.report.grew(mark)
             {

@@ -34,7 +34,7 @@ fn visit(schema: Schema<'_>, found: &mut [BTreeSet<String>; 2]) {
     if !format.is_empty()
         && Format::find(Kind::parse(schema.text("type")), &format.into()).is_none()
     {
-        found[0].insert(format!("unrecognized format \"{format}\""));
+        found[0].insert(format!("unrecognized format {}", crate::go_text::quoted(format)));
     }
     let items = schema.schema("items").map(|items| items.text("type"));
     if let Some(kind @ ("object" | "array")) = items

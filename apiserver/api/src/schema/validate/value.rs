@@ -186,7 +186,8 @@ impl<'r> Checker<'r> {
     /// Validates `type` and `nullable`.
     fn kind(&mut self, node: &Node, value: &Value, path: &Path<'_>, verdict: &mut Verdict) {
         let either = node.int_or_string && self.mode == Mode::Object;
-        if node.kind.is_none() && !either && node.checks().format.is_none() {
+        let unknown = node.checks().unknown_type.as_deref();
+        if node.kind.is_none() && unknown.is_none() && !either && node.checks().format.is_none() {
             verdict.matches += u64::from(value.is_null());
             return;
         }
@@ -209,7 +210,11 @@ impl<'r> Checker<'r> {
             return;
         }
         verdict.matches += u64::from(!value.is_null());
-        let wanted = if either { "integer,string" } else { node.kind.map_or("", Kind::name) };
+        let wanted = if either {
+            "integer,string"
+        } else {
+            node.kind.map(Kind::name).or(unknown).unwrap_or_default()
+        };
         let (wanted, actual) = match (&node.checks().format, actual) {
             // Upstream's error shows formats instead of types.
             (Some(format), "integer") => (&*format.name, "int64"),

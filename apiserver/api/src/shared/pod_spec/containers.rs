@@ -64,7 +64,11 @@ pub(crate) fn init_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &mut E
         } else if !name.is_empty() {
             seen.insert(name);
         }
-        restart(container, &path, errors);
+        if has(container, "restartPolicy") {
+            restart(container, &path, errors);
+        } else {
+            restart_policy(container, &path, errors);
+        }
         if text(container, "restartPolicy") == "Always" {
             lifecycle(ctx, container, &path, errors);
             probes::validate(container, &path, errors);
@@ -105,6 +109,7 @@ pub(crate) fn ephemeral_containers(ctx: &Context<'_>, path: &Path<'_>, errors: &
         if !seen.insert(name) {
             errors.duplicate(&path.child("name"), name);
         }
+        validate_image_blanks(container, &path, errors);
         let target = text(container, "targetContainerName");
         let exists = list(ctx.spec, "containers")
             .iter()
@@ -205,7 +210,7 @@ fn resize(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut Er
     }
 }
 
-fn restart(container: &Value, path: &Path<'_>, errors: &mut Errors) {
+fn restart_policy(container: &Value, path: &Path<'_>, errors: &mut Errors) {
     let at = path.child("restartPolicy");
     let rules = list(container, "restartPolicyRules");
     if has(container, "restartPolicy") {
@@ -213,6 +218,12 @@ fn restart(container: &Value, path: &Path<'_>, errors: &mut Errors) {
     } else if !rules.is_empty() {
         errors.required(&at, "must specify restartPolicy when restart rules are used");
     }
+}
+
+/// Validates the restart policy and its rules.
+fn restart(container: &Value, path: &Path<'_>, errors: &mut Errors) {
+    restart_policy(container, path, errors);
+    let rules = list(container, "restartPolicyRules");
     let path = path.child("restartPolicyRules");
     if rules.len() > 20 {
         errors.too_many(&path, rules.len(), 20);
@@ -244,7 +255,9 @@ fn lifecycle(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut
         }
         let path = path.child(key);
         handlers::validate(hook, &HANDLERS, &path, errors);
-        if let Some(seconds) = integer(get(hook, "sleep"), "seconds") {
+        // Only the first of several handlers is validated.
+        let is_first = HANDLERS.into_iter().find(|key| has(hook, key)) == Some("sleep");
+        if let Some(seconds) = integer(get(hook, "sleep"), "seconds").filter(|_| is_first) {
             let grace = integer(ctx.spec, "terminationGracePeriodSeconds").unwrap_or(30);
             if seconds < 0 || seconds > grace {
                 let why = format!(
@@ -253,5 +266,13 @@ fn lifecycle(ctx: &Context<'_>, container: &Value, path: &Path<'_>, errors: &mut
                 errors.invalid(&path.child("sleep"), seconds, &why);
             }
         }
+    }
+}
+
+/// Images of Pods, unlike those of templates, can't have spaces around them.
+pub(crate) fn validate_image_blanks(container: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let image = text(container, "image");
+    if image.trim() != image {
+        errors.invalid(&path.child("image"), image, "must not have leading or trailing whitespace");
     }
 }

@@ -12,9 +12,7 @@ pub(crate) fn set_defaults(spec: &mut Value) {
     set_if_zero(spec, "restartPolicy", "Always");
     set_if_null(spec, "securityContext", json!({}));
     set_if_null(spec, "terminationGracePeriodSeconds", 30);
-    if spec["terminationGracePeriodSeconds"].as_i64().is_some_and(|seconds| seconds < 0) {
-        spec["terminationGracePeriodSeconds"] = 1.into();
-    }
+
     set_if_zero(spec, "schedulerName", "default-scheduler");
     // A deprecated alias. Both fields have the same value.
     if text(spec, "serviceAccountName").is_empty() && !text(spec, "serviceAccount").is_empty() {

@@ -36,7 +36,7 @@ pub(crate) fn config(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         }
         if servers.is_empty() {
             let why = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-            errors.required(&under, why);
+            return errors.required(&under, why);
         }
     }
     if servers.len() > MAX_SERVERS {
@@ -73,6 +73,9 @@ fn searches(config: &Value, path: &Path<'_>, errors: &mut Errors) {
         // A trailing dot makes a path absolute. A single dot is the root.
         let name =
             if search.len() > 1 { search.strip_suffix('.').unwrap_or(search) } else { search };
+        if name.len() > 253 {
+            errors.invalid(&path.index(at), name, "must be no more than 253 characters");
+        }
         if search != "." && !is_search(name) || name.is_empty() {
             let why = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric \
                        characters, '_', '-' or '.', and must start and end with an alphanumeric \

@@ -137,7 +137,8 @@ pub(crate) fn env_from(container: &Value, path: &Path<'_>, errors: &mut Errors) 
                 match text(get(source, key), "name") {
                     "" => errors.required(&path.child("name"), ""),
                     name => {
-                        let messages = meta::dns1123_subdomain(name);
+                        // Upstream checks these names as prefixes.
+                        let messages = meta::prefixed(meta::dns1123_subdomain, name);
                         errors.invalid_each(&path.child("name"), name, messages);
                     }
                 }

@@ -21,7 +21,7 @@ pub(crate) fn validate(
         return;
     }
     if selector.is_null() {
-        errors.forbidden(&under, "must not be specified when labelSelector is not set");
+        return errors.forbidden(&under, "must not be specified when labelSelector is not set");
     }
     for (at, key) in texts(holder, field).into_iter().enumerate() {
         errors.invalid_each(&under.index(at), key, meta::label_key(key));

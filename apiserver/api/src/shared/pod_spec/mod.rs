@@ -1,7 +1,7 @@
 //! Pod specs, in Pods and Pod templates: validation, defaults and warnings, one file per subject.
 
 pub(crate) mod affinity;
-pub(crate) mod app_armor_annotations;
+pub(crate) mod annotations;
 pub(crate) mod containers;
 pub(crate) mod context;
 pub(crate) mod defaults;

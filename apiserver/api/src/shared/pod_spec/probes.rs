@@ -20,15 +20,16 @@ pub(crate) fn validate(container: &Value, path: &Path<'_>, errors: &mut Errors) 
         one(probe, &path, errors);
         let grace = integer(probe, "terminationGracePeriodSeconds");
         let at = path.child("terminationGracePeriodSeconds");
+        if let Some(grace) = grace.filter(|grace| *grace <= 0) {
+            errors.invalid(&at, grace, "must be greater than 0");
+        }
         if key == "readinessProbe" {
             if let Some(grace) = grace {
                 errors.invalid(&at, grace, "must not be set for readinessProbes");
             }
             continue;
         }
-        if let Some(grace) = grace.filter(|grace| *grace <= 0) {
-            errors.invalid(&at, grace, "must be greater than 0");
-        }
+
         let success = integer(probe, "successThreshold").unwrap_or(0);
         if success != 1 {
             errors.invalid(&path.child("successThreshold"), success, "must be 1");

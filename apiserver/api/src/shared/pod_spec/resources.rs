@@ -126,6 +126,9 @@ fn container_claims(ctx: &Context<'_>, resources: &Value, path: &Path<'_>, error
 
 /// Validates the device claims of a Pod.
 pub(crate) fn claims(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors) {
+    if ctx.is_mirror && !list(ctx.spec, "resourceClaims").is_empty() {
+        return errors.forbidden(&Path::new("[]"), "static pods do not support resource claims");
+    }
     let path = path.child("resourceClaims");
     let mut seen = BTreeSet::new();
     for (at, claim) in list(ctx.spec, "resourceClaims").iter().enumerate() {
@@ -173,7 +176,7 @@ pub(crate) fn pod_level(ctx: &Context<'_>, path: &Path<'_>, errors: &mut Errors)
     if text(ctx.spec, "/os/name") == "windows" {
         return errors.forbidden(&path, "may not be set for a windows pod");
     }
-    if !list(resources, "claims").is_empty() {
+    if has(resources, "claims") {
         let why = "claims may not be set for Resources at pod-level";
         errors.forbidden(&path.child("claims"), why);
     }

@@ -16,10 +16,11 @@ use crate::{
     status::{Errors, Path},
 };
 
-pub(crate) fn validate(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn validate(spec: &Value, is_mirror: bool, path: &Path<'_>, errors: &mut Errors) {
     let claims = list(spec, "resourceClaims").iter().map(|claim| text(claim, "name"));
     let mut ctx = Context {
         spec,
+        is_mirror,
         volumes: std::collections::BTreeMap::new(),
         claims: claims.filter(|name| !name.is_empty()).collect(),
     };

@@ -10,18 +10,12 @@ use crate::{
         addresses, deprecated_labels, no_effect, node_selector,
         pod_spec::{
             affinity::{PREFERRED, REQUIRED},
-            app_armor_annotations::ANNOTATION_PREFIX,
+            annotations::{APP_ARMOR_PREFIX, POD_SECCOMP, SECCOMP_PREFIX},
             volumes,
         },
         resource_list,
     },
 };
-
-/// Prefix of annotations that no longer have an effect.
-const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
-
-/// An annotation that no longer has an effect.
-const POD_SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
 
 /// Annotations that were replaced by fields, and what to do about them.
 const OUTDATED: [(&str, &str); 3] = [
@@ -67,11 +61,11 @@ fn annotations(metadata: &Value, spec: &Value, path: &str, out: &mut Vec<String>
     for (_, _, container) in containers(spec) {
         let name = text(container, "name");
         if get(container, "/securityContext/seccompProfile").is_null() {
-            warn(&format!("{SECCOMP}{name}"), seccomp);
+            warn(&format!("{SECCOMP_PREFIX}{name}"), seccomp);
         }
         if get(container, "/securityContext/appArmorProfile").is_null() {
             let what = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-            warn(&format!("{ANNOTATION_PREFIX}{name}"), what);
+            warn(&format!("{APP_ARMOR_PREFIX}{name}"), what);
         }
     }
 }

@@ -14,6 +14,7 @@ const MAX_SPEC: usize = 64 << 10;
 const MAX_DOMAIN: usize = 256;
 
 const MAX_USER: usize = 104;
+const FORBIDDEN_IN_USER: &str = r#""/\:;|=,+*?<>@[]"#;
 
 pub(crate) fn validate(options: &Value, path: &Path<'_>, errors: &mut Errors) {
     if let Some(name) = get(options, "gmsaCredentialSpecName").as_str() {
@@ -71,6 +72,12 @@ fn user_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
     if !user.is_empty() && user.chars().all(|c| matches!(c, '.' | ' ')) {
         let why = "runAsUserName's User cannot contain only periods or spaces";
         errors.invalid(path, name, why);
+    }
+    if user.contains(|c| FORBIDDEN_IN_USER.contains(c)) {
+        let why = format!(
+            "runAsUserName's User cannot contain the following characters: {FORBIDDEN_IN_USER}"
+        );
+        errors.invalid(path, name, &why);
     }
 }
 

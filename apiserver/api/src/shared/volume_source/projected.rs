@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, has, integer, list, text},
+    go_text,
     shared::{
         downward_api, label_selector, signer_name, volume_files,
         volume_source::volume_kind::VolumeKind,
@@ -127,40 +128,46 @@ fn bundle<'a>(
     let under = path.child("clusterTrustBundle");
     match (has(bundle, "name"), has(bundle, "signerName")) {
         (true, true) => {
-            let go = |key: &str| get(bundle, key).to_string();
-            let shown = format!(
-                "{{\"Name\":{},\"SignerName\":{},\"LabelSelector\":{},\"Optional\":{},\"Path\":{},\
-                 \"User\":{}}}",
-                go("name"),
-                go("signerName"),
-                go("labelSelector"),
-                go("optional"),
-                go("path"),
-                go("user")
-            );
+            let shown = go_text::shown("io.k8s.api.core.v1.ClusterTrustBundleProjection", bundle);
             errors.invalid_raw(&under, shown, "only one of name and signerName may be used");
         }
         (true, false) => {
+            bundle_name(text(bundle, "name"), &under.child("name"), errors);
             if has(bundle, "labelSelector") {
                 let why = "labelSelector must be unset if name is specified";
-                let value = get(bundle, "labelSelector").clone();
-                errors.invalid(&under.child("labelSelector"), value, why);
+                let shown = label_selector::shown(get(bundle, "labelSelector"));
+                errors.invalid_raw(&under.child("labelSelector"), shown, why);
             }
         }
         (false, true) => {
             let signer_name = text(bundle, "signerName");
+            if signer_name.is_empty() {
+                errors.required(&under.child("signerName"), "must be a valid signer name");
+            }
             signer_name::validate(signer_name, &under.child("signerName"), errors);
             let at = under.child("labelSelector");
             label_selector::validate(get(bundle, "labelSelector"), &at, errors);
         }
         (false, false) => errors.required(&under, "either name or signerName must be specified"),
     }
-    match text(bundle, "path") {
-        "" => errors.required(&under.child("path"), ""),
-        file => {
-            volume_files::validate_file_path(file, &under.child("path"), errors);
-            paths.add(file, whole, errors);
-        }
+    let file = text(bundle, "path");
+    if file.is_empty() {
+        errors.required(&under.child("path"), "");
+    }
+    volume_files::validate_file_path(file, &under.child("path"), errors);
+    // Empty paths of bundles conflict too.
+    if !paths.seen.insert(file) {
+        errors.invalid(whole, file, "conflicting duplicate paths");
+    }
+}
+
+fn bundle_name(name: &str, path: &Path<'_>, errors: &mut Errors) {
+    if name.is_empty() {
+        errors.required(path, "must be a valid object name");
+    }
+    let signer = name.rsplit_once(':').map_or("", |(signer, _)| signer).replace(':', "/");
+    for why in signer_name::bundle_name_errors(&signer, name, false) {
+        errors.invalid(path, name, &format!("not a valid clustertrustbundlename: {why}"));
     }
 }
 
@@ -176,20 +183,20 @@ fn certificate<'a>(
         return;
     }
     let under = path.child("podCertificate");
-    match text(certificate, "signerName") {
-        "" => errors.required(&under.child("signerName"), ""),
-        name => signer_name::validate(name, &under.child("signerName"), errors),
-    }
+    let signer = text(certificate, "signerName");
+    signer_name::validate(signer, &under.child("signerName"), errors);
+    signer_name::validate_user_annotations(certificate, "userAnnotations", &under, errors);
     let known = ["RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"];
     errors.one_of(&under.child("keyType"), text(certificate, "keyType"), &known);
     if let Some(seconds) = integer(certificate, "maxExpirationSeconds") {
         let at = under.child("maxExpirationSeconds");
+        let max = signer_name::max_lifetime(signer);
         if seconds < 3600 {
             let why = "if provided, maxExpirationSeconds must be >= 3600";
             errors.invalid(&at, seconds, why);
-        } else if seconds > 91 * 86_400 {
-            let why = "if provided, maxExpirationSeconds must be <= 7862400";
-            errors.invalid(&at, seconds, why);
+        } else if seconds > max {
+            let why = format!("if provided, maxExpirationSeconds must be <= {max}");
+            errors.invalid(&at, seconds, &why);
         }
     }
     let mut count = 0;
@@ -197,7 +204,7 @@ fn certificate<'a>(
         let file = text(certificate, key);
         if !file.is_empty() {
             count += 1;
-            volume_files::validate_relative_path(file, &under.child(key), errors);
+            volume_files::validate_file_path(file, &under.child(key), errors);
             paths.add(file, whole, errors);
         }
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::custom::CLEANUP_FINALIZER;
 use crate::fields;
 use crate::request_info::Subresource;
-use crate::strategy::{Ctx, Rules, Strategy};
+use crate::strategy::{Ctx, Propagation, Rules, Strategy};
 
 pub(crate) const STRATEGY: &dyn Strategy = &CustomResourceDefinition;
 
@@ -19,6 +19,8 @@ impl Strategy for CustomResourceDefinition {
     fn rules(&self) -> Rules {
         Rules {
             unconditional_update: false,
+            propagation: Propagation::AfterMarking,
+            has_status_tables: false,
             storage_precondition_errors: Some("precondition"),
             ..Rules::SPEC
         }

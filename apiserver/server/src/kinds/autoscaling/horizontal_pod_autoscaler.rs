@@ -22,7 +22,11 @@ fn convert(object: Value, wanted: Gvk<'_>) -> Value {
 
 impl Strategy for HorizontalPodAutoscaler {
     fn rules(&self) -> Rules {
-        Rules { convert: Some(convert), ..Rules::SPEC }
+        Rules {
+            convert: Some(convert),
+            checked_empty_lists: &["/spec/behavior/*/policies"],
+            ..Rules::SPEC
+        }
     }
 
     fn normalize(&self, object: &mut Value) {

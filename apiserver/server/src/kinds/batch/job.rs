@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::fields;
-use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
+use crate::strategy::{Ctx, FieldSelectorError, Propagation, Rules, Strategy};
 
 /// Labels with the Job's uid: legacy and current.
 const UID_LABELS: [&str; 2] = ["controller-uid", "batch.kubernetes.io/controller-uid"];
@@ -17,7 +17,7 @@ struct Job;
 impl Strategy for Job {
     fn rules(&self) -> Rules {
         Rules {
-            orphans: true,
+            propagation: Propagation::Orphan,
             field_value: |job, label| {
                 (label == "status.successful")
                     .then(|| job["status"]["succeeded"].as_i64().unwrap_or(0).to_string())

@@ -4,7 +4,7 @@ use api::facts::Gvk;
 use serde_json::{Map, Value};
 
 use crate::fields;
-use crate::strategy::{FieldSelectorError, Plain, Rules, Strategy};
+use crate::strategy::{FieldSelectorError, Plain, Propagation, Rules, Strategy};
 
 pub(crate) const STRATEGY: &dyn Strategy = &Plain(RULES);
 
@@ -12,6 +12,7 @@ pub(crate) const STRATEGY: &dyn Strategy = &Plain(RULES);
 pub(crate) const RULES: Rules = Rules {
     create_on_update: true,
     ttl: Some(3600),
+    propagation: Propagation::Ignored,
     field_selector_error: FieldSelectorError::NotSupported,
     convert: Some(convert),
     field_value,

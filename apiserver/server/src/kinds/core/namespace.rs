@@ -21,6 +21,7 @@ impl Strategy for Namespace {
     fn rules(&self) -> Rules {
         Rules {
             returns_deleted: true,
+            has_unsafe_deletion: false,
             storage_precondition_errors: Some("Precondition"),
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT

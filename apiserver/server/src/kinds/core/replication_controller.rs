@@ -1,9 +1,9 @@
 //! Write rules of ReplicationControllers.
 
-use crate::strategy::{FieldSelectorError, Plain, Rules, Strategy};
+use crate::strategy::{FieldSelectorError, Plain, Propagation, Rules, Strategy};
 
 pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
-    orphans: true,
+    propagation: Propagation::Orphan,
     pod_spec: "/spec/template/spec",
     field_selector_error: FieldSelectorError::NotSupported,
     ..Rules::SPEC

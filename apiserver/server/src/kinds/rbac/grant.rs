@@ -12,7 +12,7 @@ pub(super) struct Role;
 /// Strategy of RoleBindings and ClusterRoleBindings.
 pub(super) struct Binding;
 
-const RULES: Rules = Rules { create_on_update: true, ..Rules::DEFAULT };
+const RULES: Rules = Rules { create_on_update: true, has_unsafe_deletion: false, ..Rules::DEFAULT };
 
 fn check<'a>(ctx: &'a Ctx<'a>, change: Change<'a>) -> BoxFuture<'a, Result<(), Status>> {
     let Change { new, old, .. } = change;

@@ -7,6 +7,7 @@ pub(crate) const STRATEGY: &dyn Strategy = &Claim(
     "/spec/spec/devices/requests",
     Rules {
         returns_deleted: true,
+        checked_empty_lists: &["/spec/metadata/*"],
         disabled_fields: &[
             "/spec/spec/devices/requests/*/exactly/derivedAttributes",
             "/spec/spec/devices/requests/*/firstAvailable/*/derivedAttributes",

@@ -6,6 +6,7 @@ pub(crate) const STRATEGY: &dyn Strategy = &Plain(Rules {
     counts_disabled_fields: true,
     field_selector_error: FieldSelectorError::NotSupportedForVersion,
     returns_deleted: true,
+    checked_empty_lists: &["/spec/devices", "/spec/sharedCounters"],
     disabled_fields: &[
         "/spec/devices/*/attributes/*/bools",
         "/spec/devices/*/attributes/*/ints",

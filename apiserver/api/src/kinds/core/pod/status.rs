@@ -31,6 +31,7 @@ pub(super) fn validate(new: &Value, old: &Value, errors: &mut Errors) {
     if has(before, "qosClass") {
         errors.immutable(&path.child("qosClass"), &status["qosClass"], &before["qosClass"]);
     }
+    super::container_statuses::validate(new, errors);
     claims(new, &path.child("resourceClaimStatuses"), errors);
     extended_claim(new, &path.child("extendedResourceClaimStatus"), errors);
     for key in ["podIPs", "hostIPs"] {

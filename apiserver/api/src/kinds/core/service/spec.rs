@@ -151,9 +151,7 @@ pub(crate) fn load_balancer(spec: &Value, path: &Path<'_>, errors: &mut Errors) 
         }
         for (at, range) in texts(spec, "loadBalancerSourceRanges").into_iter().enumerate() {
             // Spaces around a range are allowed.
-            if let Err(error) = addresses::check_legacy_cidr(range.trim()) {
-                errors.invalid(&under.index(at), range, &error.to_string());
-            }
+            addresses::validate_cidr(range.trim(), &under.index(at), errors);
         }
     }
     let only = "may only be used when `type` is 'LoadBalancer'";

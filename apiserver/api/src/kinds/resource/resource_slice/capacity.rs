@@ -84,8 +84,9 @@ fn validate_values(
                 let why = format!("option is larger than capacity value: {total}");
                 errors.invalid(&path.index(at), value.to_string(), &why);
             }
-            if values[..at].contains(value) {
-                errors.duplicate(&path.index(at), value.to_string());
+            // Upstream compares the amounts rounded up.
+            if values[..at].iter().any(|earlier| earlier.value() == value.value()) {
+                errors.duplicate(&path.index(at), value.value().to_string());
             }
         }
     }

@@ -34,6 +34,10 @@ pub(super) fn set_defaults(ctx: &Ctx<'_>, service: &mut Value, old: &Value) {
         fields::set(service, POLICY, get(old, POLICY).as_str().unwrap_or(default));
     }
     let is_single = text(service, POLICY) == "SingleStack";
+    if !any && text(service, POLICY) == "RequireDualStack" && fields::is_empty(service, FAMILIES) {
+        // Validation rejects the policy.
+        return;
+    }
     let mut families = list(service, FAMILIES).to_vec();
     if is_single && families == list(old, FAMILIES) {
         families.truncate(1);

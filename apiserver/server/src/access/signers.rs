@@ -1,0 +1,24 @@
+//! Permissions on the signers of certificates: the verbs `approve`, `sign` and `attest`.
+
+use super::{Access, Attributes};
+use crate::identity::UserInfo;
+
+/// Whether the user has a verb on the signer or on all signers of its domain.
+pub(crate) async fn is_allowed(access: &Access, user: &UserInfo, verb: &str, signer: &str) -> bool {
+    let domain = signer.split('/').next().unwrap_or_default();
+    let wildcard = format!("{domain}/*");
+    for name in [signer, &wildcard] {
+        let wanted = Attributes {
+            verb,
+            is_resource: true,
+            group: "certificates.k8s.io",
+            resource: "signers",
+            name,
+            ..Attributes::default()
+        };
+        if access.decide(user, &wanted).await.allowed {
+            return true;
+        }
+    }
+    false
+}
