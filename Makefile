@@ -33,11 +33,7 @@ test: setup ## Run all checks: format, lints, unit tests and integration tests o
 	@echo "==> format and lints"
 	@$(MAKE) --no-print-directory fmt clippy
 	@$(MAKE) --no-print-directory build
-	@echo "==> unit tests and source layout"
-	cargo build --locked -p trireme -p runtime --example shim
-	cargo test --locked --workspace --exclude suite --lib --bins --tests
-	@echo "==> integration tests on real clusters"
-	$(SUITE)
+	@scripts/test.sh $(SUITE)
 
 verify: fmt clippy tidy deny unused unit ## Run all checks that need no cluster
 fix: ## Fix formatting and simple lints

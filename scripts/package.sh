@@ -33,7 +33,8 @@ scripts/licences.py >"$doc/licences-of-libraries.txt"
 gzip -9 -n "$doc/licences-of-libraries.txt"
 
 mkdir -p dist
-tar --sort=name --owner=0 --group=0 -C "$root" -czf "dist/trireme-$version-linux-$arch.tar.gz" .
+tar --sort=name --owner=0 --group=0 -C "$root" -c . |
+  gzip -n "-${DPKG_DEB_COMPRESSOR_LEVEL:-6}" >"dist/trireme-$version-linux-$arch.tar.gz"
 echo "==> dist/trireme-$version-linux-$arch.tar.gz"
 
 # Packages of the shared libraries that the binary is linked with.
