@@ -3,6 +3,7 @@
 Most are a rewrite of both responses that removes just that difference, so that everything else is still compared.
 """
 import collections
+import json
 import re
 from collections.abc import Callable
 from typing import Any
@@ -97,6 +98,16 @@ def storage_keys(request: Request, response: Response) -> Response:
     return response
 
 
+def generated_names(request: Request, response: Response) -> Response:
+    """the end of a generated name is random"""
+    metadata = request.body.get('metadata') if isinstance(request.body, dict) else None
+    if not isinstance(metadata, dict) or metadata.get('name') or not metadata.get('generateName') or not isinstance(metadata['generateName'], str):
+        return response
+    prefix = metadata['generateName'][:58]
+    pattern = re.compile(rf'({re.escape(prefix)}|{re.escape(json.dumps(prefix)[1:-1])})[bcdfghjklmnpqrstvwxz2456789]{{5}}(?![a-z0-9])')
+    return strings(response, lambda text: pattern.sub(r'\1<random>', text))
+
+
 def no_response(_: Request, real: Response, ours: Response) -> bool:
     """kube-apiserver closes the connection without a response, also at a second attempt"""
     return real['status'] == NO_RESPONSE and ours['status'] != NO_RESPONSE
@@ -155,7 +166,7 @@ def same_spec(request: Request, real: Response, ours: Response, stored: Object) 
     return is_same and all(re.match(rf'body {counted}', f'{fault} {example}') for fault, example in found.items())
 
 
-REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys]
+REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys, generated_names]
 OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time]
 
 

@@ -29,8 +29,7 @@ from shrink import shrink
 
 HERE = pathlib.Path(__file__).resolve().parent
 ANSWERS = HERE / 'answers.jsonl.xz'
-# Seeds that ANSWERS has beyond its range, because few requests reach their rules (`rare`), and seeds that it leaves
-# out, because their responses still differ (`open`).
+# Seeds that ANSWERS has beyond its range, because few requests reach their rules (`rare`).
 SEEDS = HERE / 'seeds.json'
 
 
@@ -103,7 +102,7 @@ class Summary:
               f'{self.most_in_a_row} in a row have none')
 
 
-def ask(real: Server, arguments: argparse.Namespace, added: Iterable[int] = (), left_out: Iterable[int] = ()) -> Iterator[Answer]:
+def ask(real: Server, arguments: argparse.Namespace, added: Iterable[int] = ()) -> Iterator[Answer]:
     """Sends the setup and the requests of the seeds to the real server."""
     generator = Generator(arguments.only)
     for request in generator.setup():
@@ -113,7 +112,7 @@ def ask(real: Server, arguments: argparse.Namespace, added: Iterable[int] = (), 
         yield Answer(None, request, response)
     real.settle()
     deadline = time.monotonic() + arguments.seconds
-    for seed in sorted({*range(arguments.start, arguments.start + arguments.seeds), *added} - {*left_out}):
+    for seed in sorted({*range(arguments.start, arguments.start + arguments.seeds), *added}):
         if time.monotonic() > deadline:
             return
         request = generator.request(seed)
@@ -162,9 +161,9 @@ def compare_servers(arguments: argparse.Namespace) -> bool:
 
 
 def record(arguments: argparse.Namespace) -> bool:
-    seeds = json.loads(SEEDS.read_text()) if arguments.answers == ANSWERS else {'rare': [], 'open': []}
+    rare = json.loads(SEEDS.read_text())['rare'] if arguments.answers == ANSWERS else []
     with servers.Processes() as home:
-        write(arguments.answers, ask(servers.start_real(home), arguments, seeds['rare'], seeds['open']))
+        write(arguments.answers, ask(servers.start_real(home), arguments, rare))
     return True
 
 

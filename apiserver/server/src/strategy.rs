@@ -76,6 +76,8 @@ pub(crate) enum Propagation {
     Background,
     /// Dependents are orphaned unless the request says otherwise.
     Orphan,
+    /// As [`Background`](Self::Background), but `orphanDependents: false` means `Foreground`.
+    ForegroundUnlessOrphaned,
     /// The policy is ignored.
     Ignored,
     /// The policy is ignored by the DELETE that marks the object.
@@ -121,7 +123,7 @@ pub(crate) struct Rules {
     pub counts_disabled_fields: bool,
     /// The subresource `status` can be a Table.
     pub has_status_tables: bool,
-    /// Group that validation errors name, if it is not the kind's own.
+    /// Group that validation errors and failed preconditions name, if it is not the kind's own.
     pub invalid_group: Option<&'static str>,
     /// A failed precondition of a DELETE names the resource instead of the kind, in the words of upstream's storage.
     /// This is their first word.
@@ -232,6 +234,11 @@ pub(crate) trait Strategy: Send + Sync {
     /// Warning for a deletion without a propagation policy.
     fn orphan_warning(&self) -> Option<&'static str> {
         None
+    }
+
+    /// Warnings about what [`prepare_create`](Self::prepare_create) replaces. Even a rejected request gets them.
+    fn warnings_before_create(&self, _object: &Value) -> Vec<String> {
+        Vec::new()
     }
 
     /// Sets server-controlled fields of a new object before validation.

@@ -386,8 +386,17 @@ impl<'t> Decoder<'t> {
             .find("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps");
         match (scalar, doc, schema) {
             (Scalar::SchemaOrBool, Doc::Bool(b), _) => Ok(Value::Bool(b)),
+            // Go encodes a union with an empty list as null.
+            (_, Doc::Arr(items), _) if items.is_empty() && scalar != Scalar::SchemaOrBool => {
+                Ok(Value::Null)
+            }
             (Scalar::SchemaOrArray, Doc::Arr(items), Some(schema)) => self.list(schema, items),
             (Scalar::SchemaOrStrings, Doc::Arr(items), _) => {
+                if let Some(item) =
+                    items.iter().find(|item| !matches!(item, Doc::Str(_) | Doc::Null))
+                {
+                    return Err(self.wrong_type(item.type_name(), "string"));
+                }
                 Ok(Value::Array(items.into_iter().map(Doc::into_plain_value).collect()))
             }
             (_, doc @ Doc::Obj(_), Some(schema)) => self.value(schema, doc),

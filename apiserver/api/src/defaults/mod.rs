@@ -12,7 +12,9 @@ mod tests;
 
 use serde_json::Value;
 
-pub use crate::kinds::{app_armor_fields, merge_label_keys, pod_level_resources};
+pub use crate::kinds::{
+    app_armor_fields, app_armor_warnings, merge_label_keys, pod_level_resources,
+};
 
 use crate::{
     facts::{Gvk, registry},

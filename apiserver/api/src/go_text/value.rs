@@ -110,7 +110,7 @@ pub fn group_version_kind(api_version: &str, kind: &str) -> String {
 /// Formats a float with the fewest digits. Large and small ones have an exponent of at least two digits.
 fn float(f: f64) -> String {
     let exponent = if f == 0.0 { 0.0 } else { f.abs().log10().floor() };
-    if (-4.0..21.0).contains(&exponent) {
+    if (-4.0..6.0).contains(&exponent) {
         return f.to_string();
     }
     let text = format!("{f:e}");

@@ -43,6 +43,8 @@ pub(crate) struct KindDef {
     pub(crate) validate_create: fn(&Value, &mut Errors),
     /// Validates an update: the new object, then the old one.
     pub(crate) validate_update: fn(&Value, &Value, &mut Errors),
+    /// Whether a write to `status` is validated by `validate_update` too.
+    pub(crate) status_is_update: bool,
     /// Validates a write to the subresource `status`, after `validate_update`.
     pub(crate) validate_status: fn(&Value, &Value, &mut Errors),
     /// Warnings about a new object, or about an update of the second one.
@@ -78,6 +80,7 @@ impl KindDef {
         validate_first: |_, _| {},
         validate_create: |_, _| {},
         validate_update: |_, _, _| {},
+        status_is_update: true,
         validate_status: |_, _, _| {},
         warnings: |_, _| Vec::new(),
         cells: row::cells_by_heading,

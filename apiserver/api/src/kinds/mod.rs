@@ -32,7 +32,9 @@ mod tests;
 
 use std::{collections::HashMap, sync::LazyLock};
 
-pub use self::core::pod::{app_armor_fields, merge_label_keys, pod_level_resources};
+pub use self::core::pod::{
+    app_armor_fields, app_armor_warnings, merge_label_keys, pod_level_resources,
+};
 
 use self::definition::KindDef;
 use crate::facts::Gvk;

@@ -269,6 +269,14 @@ impl fmt::Display for Literal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Value::String(text) => f.write_str(&quoted(text)),
+            Value::Object(fields) => fields
+                .iter()
+                .try_for_each(|(key, value)| write!(f, "{key}={}", Literal(value.clone()))),
+            Value::Array(items) => {
+                let items: Vec<String> =
+                    items.iter().map(|item| Literal(item.clone()).to_string()).collect();
+                write!(f, "[{}]", items.join(","))
+            }
             other => write!(f, "{other}"),
         }
     }

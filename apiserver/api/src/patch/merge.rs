@@ -3,13 +3,14 @@
 use serde_json::Value;
 
 use super::error::Error;
-use crate::go_text::json_type;
+use crate::{
+    codec::{self, ContentType},
+    go_text::json_type,
+};
 
 /// Parses a merge patch.
 pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
-    // As in Go, invalid UTF-8 is replaced.
-    let value: Value = serde_json::from_str(&String::from_utf8_lossy(bytes))
-        .map_err(|_| Error::BadRequest("invalid JSON patch".to_owned()))?;
+    let value = json(bytes).ok_or_else(|| Error::BadRequest("invalid JSON patch".to_owned()))?;
     match value {
         Value::Object(_) => Ok(value),
         Value::Null => Err(Error::BadRequest("Invalid JSON Patch".to_owned())),
@@ -23,10 +24,20 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
 
 /// Parses a merge patch without field validation: a list passes, and fails as the patched object.
 pub fn parse_leniently(bytes: &[u8]) -> Result<Value, Error> {
-    match serde_json::from_str(&String::from_utf8_lossy(bytes)) {
-        Ok(value @ (Value::Object(_) | Value::Array(_))) => Ok(value),
-        _ => Err(Error::BadRequest("Invalid JSON Patch".to_owned())),
+    match json(bytes) {
+        Some(value @ (Value::Object(_) | Value::Array(_))) => Ok(value),
+        Some(_) => Err(Error::BadRequest("Invalid JSON Patch".to_owned())),
+        None => Err(Error::BadRequest("invalid JSON patch".to_owned())),
     }
+}
+
+/// Parses JSON like Go, which replaces invalid UTF-8 and lone surrogates.
+fn json(bytes: &[u8]) -> Option<Value> {
+    let text = String::from_utf8_lossy(bytes);
+    serde_json::from_str(&text).ok().or_else(|| {
+        serde_json::from_str::<serde::de::IgnoredAny>(&text).ok()?;
+        Some(codec::parse(text.as_bytes(), ContentType::Json).ok()?.0)
+    })
 }
 
 /// Applies a merge patch. Unlike the RFC, upstream's library also removes null fields within the lists that it adds.

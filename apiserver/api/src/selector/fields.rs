@@ -31,6 +31,9 @@ impl Fields {
                 return Err(Error(why));
             };
             let value = unescape(value)?;
+            if path.is_empty() && value.is_empty() {
+                continue;
+            }
             terms.push(Term { path: path.to_owned(), value, equal: operator != "!=" });
         }
         Ok(Fields { terms })

@@ -88,10 +88,12 @@ impl<'a> Parser<'a> {
             return Requirement::new(key, Operator::Exists, Vec::new());
         }
         let operator = self.operator()?;
-        let values = match operator {
+        let mut values = match operator {
             Operator::In | Operator::NotIn => self.values()?,
             _ => vec![self.value()?],
         };
+        values.sort();
+        values.dedup();
         Requirement::new(key, operator, values)
     }
 

@@ -47,7 +47,7 @@ impl Requirement {
             errors.push(FieldError::invalid("key", key, &details.join("; ")));
         }
         values.sort();
-        values.dedup();
+
         if let Some(detail) = wrong_count(operator, values.len()) {
             errors.push(FieldError::invalid("values", values.clone(), detail));
         }

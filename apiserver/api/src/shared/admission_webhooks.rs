@@ -139,6 +139,14 @@ pub(crate) fn url(url: &str, path: &Path<'_>, errors: &mut Errors) {
         return errors
             .required(path, &format!("url must be a valid URL: parse {url:?}: {why}{form}"));
     }
+    let authority = rest.strip_prefix("//").map_or("", first_segment);
+    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let port = host.rsplit(']').next().and_then(|end| end.rsplit_once(':')).map(|(_, port)| port);
+    if let Some(port) = port.filter(|port| !port.bytes().all(|b| b.is_ascii_digit())) {
+        let why = format!("invalid port \":{port}\" after host");
+        return errors
+            .required(path, &format!("url must be a valid URL: parse {url:?}: {why}{form}"));
+    }
     if !scheme.eq_ignore_ascii_case("https") {
         errors.invalid(
             path,
@@ -146,8 +154,6 @@ pub(crate) fn url(url: &str, path: &Path<'_>, errors: &mut Errors) {
             &format!("'https' is the only allowed URL scheme{form}"),
         );
     }
-    let authority = rest.strip_prefix("//").map_or("", first_segment);
-    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     if host.is_empty() {
         errors.invalid(path, "", &format!("host must be specified{form}"));
     }

@@ -46,9 +46,26 @@ fn is_path(path: &str) -> bool {
     // Images of Docker Hub without a user are below `library/`.
     let implied = if parts.len() == 1 { "library/".len() } else { 0 };
     let is_id = path.len() == 64 && path.bytes().all(|b| b.is_ascii_hexdigit());
-    implied + parts[skip..].join("/").len() <= MAX_PATH
+    (skip == 0 || is_authority(parts[0]))
+        && implied + parts[skip..].join("/").len() <= MAX_PATH
         && !is_id
         && parts[skip..].iter().all(component)
+}
+
+/// Whether a text is a host name or an IPv6 address in brackets, with an optional port.
+fn is_authority(text: &str) -> bool {
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
+    let host =
+        text.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(text, |(host, _)| host);
+    if let Some(address) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        return !address.is_empty() && address.bytes().all(|b| b.is_ascii_hexdigit() || b == b':');
+    }
+    host.split('.').all(|label| {
+        !label.is_empty()
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+    })
 }
 
 fn is_tag(tag: &str) -> bool {

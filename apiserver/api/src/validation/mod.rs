@@ -54,7 +54,8 @@ pub fn object_create(gvk: Gvk<'_>, namespaced: bool, object: &Value) -> Vec<Fiel
 
 /// Kinds that upstream validates with its generic library accept finalizers without a domain.
 fn requires_finalizer_domain(gvk: Gvk<'_>, definition: &KindDef) -> bool {
-    definition.kind == gvk.kind
+    !gvk.kind.is_empty()
+        && definition.kind == gvk.kind
         && !matches!(
             gvk.group,
             "apiextensions.k8s.io"
@@ -91,7 +92,9 @@ pub fn object_update(gvk: Gvk<'_>, new: &Value, old: &Value, is_status: bool) ->
     {
         metadata::validate_finalizer_domains(new, &mut errors);
     }
-    (definition.validate_update)(new, old, &mut errors);
+    if !is_status || definition.status_is_update {
+        (definition.validate_update)(new, old, &mut errors);
+    }
     if is_status {
         (definition.validate_status)(new, old, &mut errors);
     }

@@ -21,6 +21,7 @@ mod matching;
 mod namespace_lifecycle;
 mod node_restriction;
 mod persistent_volume_claim_resize;
+mod pod_resize;
 mod pod_security;
 mod pod_topology_labels;
 pub(crate) mod policy;
@@ -137,6 +138,7 @@ pub(crate) const PLUGINS: &[(&str, &dyn Plugin)] = &[
     ),
     ("DefaultIngressClass", &default_ingress_class::DefaultIngressClass),
     ("PodTopologyLabels", &pod_topology_labels::PodTopologyLabels),
+    ("PodResizeValidator", &pod_resize::PodResizeValidator),
     ("MutatingAdmissionPolicy", &policy::MutatingPolicy),
     ("MutatingAdmissionWebhook", &webhook::MutatingWebhook),
     ("ValidatingAdmissionPolicy", &policy::ValidatingPolicy),

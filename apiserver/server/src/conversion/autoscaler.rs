@@ -69,8 +69,10 @@ pub(crate) fn to_v2(mut object: Value, wanted: Gvk<'_>) -> Value {
     if !metrics.is_empty() {
         fields::set(&mut object, "/spec/metrics", metrics);
     }
-    if let Some(behavior) = annotation(&mut object, BEHAVIOR) {
-        fields::set(&mut object, "/spec/behavior", decapitalize(behavior));
+    let has_rules =
+        |behavior: &Value| fields::has(behavior, "scaleUp") || fields::has(behavior, "scaleDown");
+    if let Some(behavior) = annotation(&mut object, BEHAVIOR).map(decapitalize).filter(has_rules) {
+        fields::set(&mut object, "/spec/behavior", behavior);
     }
     let current: Option<Vec<Value>> =
         annotation(&mut object, CURRENT_METRICS).map(|value| of(value, CURRENT_VALUE));

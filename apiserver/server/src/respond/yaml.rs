@@ -161,7 +161,7 @@ fn reads_otherwise(text: &str) -> bool {
 /// Whether a text needs no quotes.
 fn plain(text: &str) -> bool {
     let first = text.chars().next().unwrap_or(' ');
-    let dash = text.len() > 1 && !text[1..].starts_with(' ');
+    let dash = text.chars().nth(1).is_some_and(|second| second != ' ');
     let begins = match first {
         '-' | '?' | ':' => dash,
         c => !" ,[]{}#&*!|>'\"%@`".contains(c),
@@ -202,5 +202,10 @@ mod tests {
             "m": {}, "w": "yes"});
         let wanted = "a: b\ne: \"\"\nl:\n- x: 'y: z'\nm: {}\n\"n\": \"1\"\nt: \"2026-01-02T03:04:05Z\"\nw: \"yes\"\n";
         assert_eq!(write(&value), wanted);
+    }
+
+    #[test]
+    fn a_text_may_begin_with_a_multibyte_character() {
+        assert_eq!(write(&json!({"a": "ä"})), "a: ä\n");
     }
 }

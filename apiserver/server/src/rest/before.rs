@@ -249,7 +249,7 @@ pub(crate) async fn validate(
         errors = findings.errors;
         findings.warnings.into_iter().for_each(|warning| call.warn(warning));
     }
-    errors.extend(super::empty_lists::validate(call, new));
+    errors.extend(super::empty_lists::validate(call, ctx, new));
     errors.extend(ctx.kind.strategy.validate(ctx, new, old));
     errors.splice(..0, forbidden);
     if errors.is_empty() {
@@ -260,6 +260,7 @@ pub(crate) async fn validate(
         }
         return Ok(());
     }
+    super::empty_lists::show(call, &mut errors);
     let resource = &ctx.kind.resource;
     let name = fields::text(new, "/metadata/name");
     let group = ctx.kind.strategy.rules().invalid_group.unwrap_or(resource.group);

@@ -86,6 +86,7 @@ async fn make(
         managers::updated(&ctx, None, &mut mutated, manager).await;
     }
     admission::mutate(call, Operation::Create, Some(&mut mutated), None, dry_run).await?;
+    ctx.kind.strategy.warnings_before_create(&mutated).into_iter().for_each(|text| call.warn(text));
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 && generated {
@@ -136,6 +137,7 @@ fn exists(call: &Call, object: &Value, current: Option<&Value>) -> Status {
     if !fields::text(object, "/metadata/generateName").is_empty() {
         let why = ", the server was not able to generate a unique name for the object";
         status.message.push_str(why);
+        status.set_retry_after(1);
     }
     let leaving = current.is_some_and(|object| fields::has(object, "/metadata/deletionTimestamp"));
     if leaving {

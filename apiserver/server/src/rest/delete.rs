@@ -56,6 +56,7 @@ pub(crate) async fn delete(call: &Call) -> Result<Answer, Status> {
 pub(crate) fn warn_of_orphans(call: &Call, options: &DeleteOptions) {
     if options.policy.is_none()
         && options.orphan.is_none()
+        && !options.ignore_read_errors
         && let Some(warning) = call.kind.strategy.orphan_warning()
     {
         call.warn(warning);
@@ -279,12 +280,17 @@ fn ending(seconds: i64) -> String {
 /// Sets the garbage collector's finalizers by the propagation policy.
 fn set_policy(ctx: &Ctx<'_>, object: &mut Value, options: &DeleteOptions) {
     let has = |name: &str| fields::texts(object, "/metadata/finalizers").contains(&name);
-    let by_default = match ctx.kind.strategy.rules().propagation {
-        Propagation::Ignored => return,
-        Propagation::AfterMarking if !fields::has(object, "/metadata/deletionTimestamp") => return,
-        propagation => propagation == Propagation::Orphan,
-    };
+    let propagation = ctx.kind.strategy.rules().propagation;
+    let is_marked = fields::has(object, "/metadata/deletionTimestamp");
+    if propagation == Propagation::Ignored || propagation == Propagation::AfterMarking && !is_marked
+    {
+        return;
+    }
+    let by_default = propagation == Propagation::Orphan;
     let (orphan, foreground) = match (options.orphan, options.policy.as_deref()) {
+        (Some(false), _) if propagation == Propagation::ForegroundUnlessOrphaned => {
+            (false, !is_marked)
+        }
         (Some(orphan), _) => (orphan, false),
         (None, Some("Orphan")) => (true, false),
         (None, Some("Foreground")) => (false, true),
@@ -343,7 +349,8 @@ pub(crate) fn check_preconditions(
                 ),
             ),
         };
-        return Err(Status::conflict(resource.group, kind, name, &text));
+        let group = call.kind.strategy.rules().invalid_group.unwrap_or(resource.group);
+        return Err(Status::conflict(group, kind, name, &text));
     }
     Ok(())
 }

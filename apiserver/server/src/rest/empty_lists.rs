@@ -1,9 +1,11 @@
-//! Lists that are invalid if they are empty, although they may be absent. Decoding drops them from the object.
+//! Lists that a client sent empty. Decoding drops them from the object, but errors show them, and some are invalid
+//! although they may be absent.
 
-use api::status::FieldError;
+use api::status::{Bad, FieldError};
 use serde_json::Value;
 
 use super::Call;
+use crate::strategy::Ctx;
 
 /// Lists of a PodSpec, as JSON pointers in which `*` matches any step.
 const POD: [&str; 3] = [
@@ -13,7 +15,7 @@ const POD: [&str; 3] = [
 ];
 
 /// Errors that an object has only with the empty lists of its request.
-pub(super) fn validate(call: &Call, object: &Value) -> Vec<FieldError> {
+pub(super) fn validate(call: &Call, ctx: &Ctx<'_>, object: &Value) -> Vec<FieldError> {
     let rules = call.kind.strategy.rules();
     let is_checked = |pointer: &&String| {
         let in_pod = pointer.strip_prefix(rules.pod_spec).filter(|_| !rules.pod_spec.is_empty());
@@ -32,10 +34,32 @@ pub(super) fn validate(call: &Call, object: &Value) -> Vec<FieldError> {
         }
     }
     let errors = |object| {
-        api::validation::object_create(call.kind.gvk(), call.kind.resource.namespaced, object)
+        let mut errors =
+            api::validation::object_create(ctx.gvk(), ctx.kind.resource.namespaced, object);
+        errors.extend(ctx.kind.strategy.validate(ctx, object, None));
+        errors
     };
     let known = errors(object);
-    errors(&as_sent).into_iter().filter(|error| !known.contains(error)).collect()
+    let is_new = |error: &FieldError| {
+        !known.iter().any(|one| one.field == error.field && one.detail == error.detail)
+    };
+    errors(&as_sent).into_iter().filter(is_new).collect()
+}
+
+/// Shows the empty lists of a request in the errors about them.
+pub(super) fn show(call: &Call, errors: &mut [FieldError]) {
+    let pointers = call.empty_lists.lock();
+    // Declarative validation shows no value for an immutable field.
+    for error in errors.iter_mut().filter(|error| error.detail != "field is immutable") {
+        let is_null =
+            error.bad == Bad::Value(Value::Null) || error.bad == Bad::Raw("null".to_owned());
+        if is_null
+            && pointers
+                .contains(&format!("/{}", error.field.replace(['.', '['], "/").replace(']', "")))
+        {
+            error.bad = Bad::Value(Value::Array(Vec::new()));
+        }
+    }
 }
 
 fn matches(pattern: &str, pointer: &str) -> bool {

@@ -116,12 +116,13 @@ async fn plan(call: &Call, options: &ListOptions, prefix: &Bytes) -> Result<Plan
     let mut plan = Plan { start: prefix.clone(), revision: 0, limit: options.limit, from: None };
     let cached = options.revision == "0";
     if !options.continue_token.is_empty() {
+        let token = continue_token::decode(&options.continue_token);
+        let (start, revision) = token.map_err(|text| Status::bad_request(&text))?;
         if !matches!(options.revision.as_str(), "" | "0") {
             let text = "specifying resource version is not allowed when using continue";
             return Err(Status::bad_request(text));
         }
-        let token = continue_token::decode(&options.continue_token);
-        let (start, revision) = token.map_err(|text| Status::bad_request(&text))?;
+
         let mut key = prefix.to_vec();
         key.extend_from_slice(start.as_bytes());
         plan.start = key.into();

@@ -20,7 +20,9 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     name_rule: metadata::whole_segment,
     defaults,
     validate_create,
-    validate_update,
+    validate_update: |new, _, errors| validate_create(new, errors),
+    status_is_update: false,
+    validate_status,
     cells,
     ..KindDef::DEFAULT
 };
@@ -90,8 +92,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     }
 }
 
-fn validate_update(new: &Value, _old: &Value, errors: &mut Errors) {
-    validate_create(new, errors);
+fn validate_status(new: &Value, _old: &Value, errors: &mut Errors) {
     let path = Path::new("status");
     let path = path.child("conditions");
     for (index, one) in list(get(new, "status"), "conditions").iter().enumerate() {

@@ -78,7 +78,6 @@ fn schedule(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     if schedule.contains("TZ") {
         let why = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
         errors.invalid(&at, schedule, why);
-        return;
     }
     if let Err(why) = Schedule::parse(schedule) {
         errors.invalid(&at, schedule, &why);

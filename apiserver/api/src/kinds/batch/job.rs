@@ -117,10 +117,6 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
 }
 
 fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut Errors) {
-    if get(now, "selector") != get(before, "selector") {
-        let shown = label_selector::shown(get(now, "selector"));
-        errors.invalid_raw(&path.child("selector"), shown, "field is immutable");
-    }
     let (completions, old) = (integer(now, "completions"), integer(before, "completions"));
     if completions != old && (completions.is_some() || now["completionMode"] != "Indexed") {
         let is_elastic =
@@ -135,6 +131,11 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
             errors.invalid(&path.child("completions"), value, why);
         }
     }
+    if get(now, "selector") != get(before, "selector") {
+        let shown = label_selector::shown(get(now, "selector"));
+        errors.invalid_raw(&path.child("selector"), shown, "field is immutable");
+    }
+    template_unchanged(now, before, path, errors);
     for (key, kind) in [
         ("completionMode", ""),
         ("podFailurePolicy", "io.k8s.api.batch.v1.PodFailurePolicy"),
@@ -144,7 +145,6 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
     ] {
         errors.immutable_struct(&path.child(key), kind, get(now, key), get(before, key));
     }
-    template_unchanged(now, before, path, errors);
 }
 
 /// Checks the template: only scheduling and resources of a suspended Job can change.

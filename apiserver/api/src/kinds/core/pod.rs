@@ -10,7 +10,9 @@ mod status;
 mod update;
 
 pub use self::{
-    app_armor::app_armor_fields, label_keys::merge_label_keys, resources::pod_level_resources,
+    app_armor::{app_armor_fields, app_armor_warnings},
+    label_keys::merge_label_keys,
+    resources::pod_level_resources,
 };
 
 use std::borrow::Cow;

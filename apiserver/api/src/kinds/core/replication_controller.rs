@@ -19,7 +19,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create,
     validate_update,
-    warnings: workload::name_and_template_warnings,
+    warnings,
     cells,
     ..KindDef::DEFAULT
 };
@@ -74,6 +74,14 @@ fn defaults(object: &mut Value) {
     if let Some(spec) = object_mut(object, "spec") {
         set_if_null(spec, "replicas", 1);
         pod_template::set_defaults(spec, "template");
+    }
+}
+
+/// Upstream's warnings about an update are about the old template.
+fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    match old {
+        Some(old) => workload::warnings(old, Some(new)),
+        None => workload::name_and_template_warnings(new, None),
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     kind: Cow::Borrowed("ResourceSlice"),
     update_checks_name: false,
     defaults,
-    validate_create,
+    validate_create: |slice, errors| validate(slice, &Value::Null, errors),
     validate_update,
     cells,
     no_effect: Some(NoEffect::object(no_effect::DEVICES)),
@@ -45,7 +45,8 @@ const MAX_ATTRIBUTES: usize = 32;
 
 const MAX_TAINTS: usize = 16;
 
-fn validate_create(object: &Value, errors: &mut Errors) {
+/// Validates a slice; `old` is null for a new one.
+fn validate(object: &Value, old: &Value, errors: &mut Errors) {
     let spec = get(object, "spec");
     let path = Path::new("spec");
     devices::validate_driver(text(spec, "driver"), &path.child("driver"), errors);
@@ -79,7 +80,8 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     let most = if any("taints") || any("consumesCounters") { MAX_DEVICES / 2 } else { MAX_DEVICES };
     let per_device = flag(spec, "perDeviceNodeSelection");
     limited(all, most, &under, errors, |device, path, errors| {
-        validate_device(device, per_device, path, errors);
+        let before = list(old, "/spec/devices").iter().find(|old| old["name"] == device["name"]);
+        validate_device(device, before, per_device, path, errors);
         if !seen.insert(text(device, "name")) {
             errors.duplicate(path, text(device, "name"));
         }
@@ -107,7 +109,13 @@ fn limited<'v>(
     }
 }
 
-fn validate_device(device: &Value, per_device: bool, path: &Path<'_>, errors: &mut Errors) {
+fn validate_device(
+    device: &Value,
+    old: Option<&Value>,
+    per_device: bool,
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
     let name = text(device, "name");
     errors.invalid_each(&path.child("name"), name, meta::dns1123_label(name));
     let count = entries(device, "attributes").count() + entries(device, "capacity").count();
@@ -123,7 +131,9 @@ fn validate_device(device: &Value, per_device: bool, path: &Path<'_>, errors: &m
     for (name, value) in entries(device, "attributes") {
         attribute(name, value, &path.child("attributes"), errors);
     }
-    capacity::validate(device, path, errors);
+    if old.is_none_or(|old| old["capacity"] != device["capacity"]) {
+        capacity::validate(device, path, errors);
+    }
     limited(
         list(device, "taints"),
         MAX_TAINTS,
@@ -316,7 +326,7 @@ fn counter_sets(sets: &[Value], key: &str, path: &Path<'_>, errors: &mut Errors)
 }
 
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    validate_create(new, errors);
+    validate(new, old, errors);
     let (now, before) = (get(new, "spec"), get(old, "spec"));
     let path = Path::new("spec");
     for key in ["driver", "nodeName"] {

@@ -58,9 +58,12 @@ impl<'s> Schema<'s> {
         self.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Keywords that don't have Go's zero value.
+    /// Keywords that don't have Go's zero value, which for a list is nil.
     pub(super) fn keys(self) -> impl Iterator<Item = &'s str> {
-        self.0.keys().map(String::as_str).filter(move |key| self.has(key))
+        self.0
+            .iter()
+            .filter(move |(key, value)| value.is_array() || self.has(key))
+            .map(|(key, _)| key.as_str())
     }
 
     /// Schema value of a keyword.

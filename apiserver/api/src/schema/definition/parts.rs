@@ -146,6 +146,10 @@ pub(super) fn selectable(versions: &[&Value], place: &str, report: &mut Report) 
             report.add(|| FieldError::invalid(place, "", why));
             continue;
         }
+        if let Some(key) = Schema::new(schema).and_then(super::schema::unsupported_key) {
+            let field = place.replace("selectableFields", "schema.openAPIV3Schema");
+            report.add(|| super::schema::unsupported_error(key, &field));
+        }
         selectable_in(selectable, schema, place, report);
     }
     report.deduplicate(mark);

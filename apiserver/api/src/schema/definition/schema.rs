@@ -54,14 +54,19 @@ pub(super) fn check(written: &Value, path: &Path<'_>, engine: &dyn Engine) -> Ve
     }
     errors.extend(walk(schema, &tree, path, None));
     if let (Some(key), true) = (unsupported, errors.is_empty()) {
-        let why = format!("OpenAPIV3Schema '{}' is not supported", key.trim_start_matches('$'));
-        errors.push(FieldError::invalid(&path.to_string(), "", &why));
+        errors.push(unsupported_error(key, &path.to_string()));
     }
     errors
 }
 
+/// Error about a keyword that [`unsupported_key`] has found.
+pub(super) fn unsupported_error(key: &str, field: &str) -> FieldError {
+    let why = format!("OpenAPIV3Schema '{}' is not supported", key.trim_start_matches('$'));
+    FieldError::invalid(field, "", &why)
+}
+
 /// Finds a keyword that can't be represented in a structural schema.
-fn unsupported_key(schema: Schema<'_>) -> Option<&'static str> {
+pub(super) fn unsupported_key(schema: Schema<'_>) -> Option<&'static str> {
     const KEYS: [&str; 9] = [
         "x-kubernetes-preserve-unknown-fields",
         "id",

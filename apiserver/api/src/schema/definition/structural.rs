@@ -210,7 +210,7 @@ impl<'s> Checker<'s> {
         for (name, property) in schema.properties() {
             self.nested(property, &path.field("properties").key(name), false);
         }
-        if schema.has("additionalProperties") {
+        if schema.has("additionalProperties") || schema.schema("additionalProperties").is_some() {
             let why = "must be undefined to be structural";
             self.forbidden(&path.field("additionalProperties"), why);
         }

@@ -264,9 +264,14 @@ impl Range<'_, '_> {
         self.fits(factor, "MultipleOf");
         let divisor = factor.float();
         if divisor <= 0.0 {
-            let shown = factor.shown();
-            self.invalid(|name| {
-                format!("factor MultipleOf declared for {name} must be positive: {shown}")
+            let path = self.path;
+            self.sink.add(|| {
+                let why = format!(
+                    "factor MultipleOf declared for {} must be positive: {}",
+                    path.name(),
+                    factor.shown()
+                );
+                FieldError::invalid(&path.place(), factor.json(), &why)
             });
             return;
         }

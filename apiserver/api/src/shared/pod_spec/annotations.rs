@@ -1,17 +1,17 @@
 //! Annotations of Pods and Pod templates that have a meaning: mirror Pods, the cost of deletion, and predecessors of
 //! the fields for tolerations, seccomp and AppArmor.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     codec::{self, ContentType},
-    fields::{entries, entry, get, list, text},
+    fields::{entries, entry, get, has, list, text},
     shared::{taints, volume_files},
     status::{Errors, Path},
 };
 
 /// Prefix of the annotations with AppArmor profiles, before the name of a container.
-pub(crate) const APP_ARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+const APP_ARMOR_PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 /// Prefix of the annotations with seccomp profiles, before the name of a container.
 pub(crate) const SECCOMP_PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
 pub(crate) const POD_SECCOMP: &str = "seccomp.security.alpha.kubernetes.io/pod";
@@ -156,4 +156,45 @@ pub(crate) fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         );
     }
     validate(new, &Path::new("metadata"), errors);
+}
+
+/// Converts an AppArmor annotation to the value of the field; `None` if it is invalid.
+pub(crate) fn app_armor_field(annotation: &str) -> Option<Value> {
+    match annotation {
+        "runtime/default" => Some(json!({"type": "RuntimeDefault"})),
+        "unconfined" => Some(json!({"type": "Unconfined"})),
+        _ => {
+            let name = annotation.strip_prefix("localhost/").filter(|name| !name.is_empty())?;
+            Some(json!({"type": "Localhost", "localhostProfile": name}))
+        }
+    }
+}
+
+/// The AppArmor annotation of a container that has no profile of its own, unless the Pod's profile says the same.
+pub(crate) fn sole_app_armor_annotation<'a>(
+    metadata: &'a Value,
+    spec: &Value,
+    container: &Value,
+) -> Option<&'a str> {
+    let field = "/securityContext/appArmorProfile";
+    let annotation = metadata
+        .get("annotations")?
+        .get(format!("{APP_ARMOR_PREFIX}{}", text(container, "name")))?
+        .as_str()?;
+    let is_redundant = has(container, field)
+        || app_armor_field(annotation).is_some_and(|profile| profile == *get(spec, field));
+    (!is_redundant).then_some(annotation)
+}
+
+/// Warns about an AppArmor annotation that decides the profile of a container; `path` is that of the metadata.
+pub(crate) fn app_armor_warning(
+    metadata: &Value,
+    spec: &Value,
+    container: &Value,
+    path: &str,
+) -> Option<String> {
+    sole_app_armor_annotation(metadata, spec, container).map(|_| {
+        let name = text(container, "name");
+        format!("{path}.annotations[{APP_ARMOR_PREFIX}{name}]: deprecated since v1.30; use the \"appArmorProfile\" field instead")
+    })
 }

@@ -69,9 +69,7 @@ fn projection(source: &mut Value) {
     if let Some(token) = object_mut(source, "serviceAccountToken") {
         set_if_null(token, "expirationSeconds", 3600);
     }
-    if let Some(certificate) = object_mut(source, "podCertificate") {
-        set_if_null(certificate, "maxExpirationSeconds", 86_400);
-    }
+
     if let Some(api) = object_mut(source, "downwardAPI") {
         list_mut(api, "items").iter_mut().for_each(field_ref);
     }

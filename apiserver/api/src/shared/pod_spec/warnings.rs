@@ -10,7 +10,7 @@ use crate::{
         addresses, deprecated_labels, no_effect, node_selector,
         pod_spec::{
             affinity::{PREFERRED, REQUIRED},
-            annotations::{APP_ARMOR_PREFIX, POD_SECCOMP, SECCOMP_PREFIX},
+            annotations::{POD_SECCOMP, SECCOMP_PREFIX, app_armor_warning},
             volumes,
         },
         resource_list,
@@ -63,11 +63,10 @@ fn annotations(metadata: &Value, spec: &Value, path: &str, out: &mut Vec<String>
         if get(container, "/securityContext/seccompProfile").is_null() {
             warn(&format!("{SECCOMP_PREFIX}{name}"), seccomp);
         }
-        if get(container, "/securityContext/appArmorProfile").is_null() {
-            let what = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
-            warn(&format!("{APP_ARMOR_PREFIX}{name}"), what);
-        }
     }
+    out.extend(
+        containers(spec).filter_map(|(_, _, one)| app_armor_warning(metadata, spec, one, path)),
+    );
 }
 
 /// The containers of all kinds, with the name of their list and their index.

@@ -30,7 +30,17 @@ pub(super) async fn check(
         let name = fields::text(request, &format!("/spec/{field}Name"));
         let uid = fields::text(request, &format!("/spec/{field}UID"));
         let found = lookup::object(review.call, "", resource, namespace, name).await?;
-        let Some(found) = found else { return Err(Status::not_found("", resource, name)) };
+        let Some(found) = found else {
+            // Not a refusal: a retry may find the object.
+            let noun = field.replace('A', " a");
+            let full =
+                if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") };
+            let why = format!(
+                "while retrieving {noun} {full:?} named in the PodCertificateRequest: {} {name:?} not found",
+                field.to_lowercase()
+            );
+            return Err(Status::new(500, "", &why));
+        };
         if fields::text(&found, "/metadata/uid") != uid {
             return Ok(Err(format!("{field} {name:?} does not have the UID {uid:?}")));
         }

@@ -21,6 +21,7 @@ impl Strategy for CustomResourceDefinition {
             unconditional_update: false,
             propagation: Propagation::AfterMarking,
             has_status_tables: false,
+            checked_empty_lists: &["/spec/versions/*/schema/openAPIV3Schema/*"],
             storage_precondition_errors: Some("precondition"),
             ..Rules::SPEC
         }

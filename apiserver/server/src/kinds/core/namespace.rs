@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::fields;
 use crate::request_info::Subresource;
-use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
+use crate::strategy::{Ctx, FieldSelectorError, Propagation, Rules, Strategy};
 
 /// Finalizer that is removed when the namespace's content is deleted.
 const FINALIZER: &str = "kubernetes";
@@ -22,6 +22,7 @@ impl Strategy for Namespace {
         Rules {
             returns_deleted: true,
             has_unsafe_deletion: false,
+            propagation: Propagation::ForegroundUnlessOrphaned,
             storage_precondition_errors: Some("Precondition"),
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT

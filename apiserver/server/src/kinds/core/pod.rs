@@ -48,6 +48,10 @@ impl Strategy for Pod {
         }
     }
 
+    fn warnings_before_create(&self, object: &Value) -> Vec<String> {
+        api::defaults::app_armor_warnings(object)
+    }
+
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {
         api::defaults::pod_level_resources(object);
         api::defaults::merge_label_keys(object);

@@ -139,13 +139,14 @@ fn finished(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     idle("terminating", errors);
     indexes(new, old, path, errors);
-    if ended_now && !has(now, "startTime") {
+    let never_ran = new["spec"]["suspend"] == true && new["spec"]["completions"] == 0;
+    if ended_now && !never_ran && !has(now, "startTime") {
         errors.required(&path.child("startTime"), "startTime is required for finished job");
     }
     let (ready, active) = (integer(now, "ready"), integer(now, "active").unwrap_or(0));
     let changed =
         get(now, "ready") != get(before, "ready") || get(now, "active") != get(before, "active");
-    if let Some(ready) = ready.filter(|ready| changed && *ready > active.max(0)) {
+    if let Some(ready) = ready.filter(|ready| changed && *ready > active) {
         errors.invalid(&path.child("ready"), ready, "cannot set more ready pods than active");
     }
 }
@@ -186,7 +187,11 @@ fn started(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     let (now, before) = (get(new, "status"), get(old, "status"));
     let suspended = get(get(new, "spec"), "suspend") == &Value::Bool(true);
     let moved = get(now, "startTime") != get(before, "startTime");
-    if has(before, "startTime") && moved && !suspended {
+    let is_resumed = has_condition(old, "Suspended")
+        && list(now, "conditions")
+            .iter()
+            .any(|one| one["type"] == "Suspended" && one["status"] == "False");
+    if has(before, "startTime") && moved && !suspended && !is_resumed {
         let why = "field is immutable for unsuspended job once set";
         errors.invalid(&path.child("startTime"), get(now, "startTime").clone(), why);
     }

@@ -1,40 +1,47 @@
-//! AppArmor profiles that a Pod has as an annotation and as a field.
+//! AppArmor profiles that a new Pod has only as annotations. The server's strategy calls both functions.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::{
-    fields::{ensure_object, get, list_mut, object_mut, text},
-    shared::pod_spec::annotations::APP_ARMOR_PREFIX,
+    fields::{get, list, list_mut, set, text},
+    shared::pod_spec::annotations::{
+        app_armor_field, app_armor_warning, sole_app_armor_annotation,
+    },
 };
 
-/// Sets the field from the annotation if only that is given. The server's strategy calls this when a Pod is created.
+const CONTAINERS: [&str; 2] = ["/spec/initContainers", "/spec/containers"];
+
+/// Sets the fields from the annotations.
 pub fn app_armor_fields(pod: &mut Value) {
-    let annotations = get(pod, "/metadata/annotations").clone();
-    let Some(spec) = object_mut(pod, "spec") else { return };
-    if text(spec, "/os/name") == "windows" {
+    if text(pod, "/spec/os/name") == "windows" {
         return;
     }
-    for key in ["initContainers", "containers"] {
-        for container in list_mut(spec, key) {
-            let profile =
-                text(&annotations, &format!("{APP_ARMOR_PREFIX}{}", text(container, "name")));
-            let Some(profile) = field(profile) else { continue };
-            let Some(context) = ensure_object(container, "securityContext") else { continue };
-            if context.get("appArmorProfile").is_none_or(Value::is_null) {
-                context["appArmorProfile"] = profile;
+    for key in CONTAINERS {
+        let field = |container| {
+            app_armor_field(sole_app_armor_annotation(
+                get(pod, "metadata"),
+                get(pod, "spec"),
+                container,
+            )?)
+        };
+        let fields: Vec<Option<Value>> = list(pod, key).iter().map(field).collect();
+        for (container, field) in list_mut(pod, key).iter_mut().zip(fields) {
+            if let Some(field) = field {
+                set(container, "/securityContext/appArmorProfile", field);
             }
         }
     }
 }
 
-/// Converts an annotation to the value of the field; `None` if it is invalid.
-fn field(profile: &str) -> Option<Value> {
-    match profile {
-        "runtime/default" => Some(json!({"type": "RuntimeDefault"})),
-        "unconfined" => Some(json!({"type": "Unconfined"})),
-        _ => {
-            let name = profile.strip_prefix("localhost/").filter(|name| !name.is_empty())?;
-            Some(json!({"type": "Localhost", "localhostProfile": name}))
-        }
+/// Warns about the annotations, before they are copied to the fields.
+pub fn app_armor_warnings(pod: &Value) -> Vec<String> {
+    if text(pod, "/spec/os/name") == "windows" {
+        return Vec::new();
     }
+    let containers = CONTAINERS.into_iter().flat_map(|key| list(pod, key));
+    containers
+        .filter_map(|container| {
+            app_armor_warning(get(pod, "metadata"), get(pod, "spec"), container, "metadata")
+        })
+        .collect()
 }

@@ -120,26 +120,6 @@ fn validate_range(
         check(max > total, "max", max, format!("max is larger than capacity value: {total}"));
         check(default > max, "default", default, format!("default is more than max: {max}"));
     }
-    let amounts = [
-        ("default", Some(default)),
-        ("min", Some(min)),
-        ("max", max),
-        ("step", amount(range, "step")),
-    ];
-    let amounts = || amounts.into_iter().filter_map(|(key, value)| Some((key, value?)));
-    let fits =
-        |value: Quantity| Quantity::from_milli_value(value.milli_value(), value.format()) == value;
-    if amounts().any(|(_, value)| !value.is_exact(0)) && !amounts().all(|(_, value)| fits(value)) {
-        for (key, value) in amounts() {
-            check(
-                !fits(value),
-                key,
-                value,
-                "value cannot be represented as a milli value".to_owned(),
-            );
-        }
-        return;
-    }
     let Some(step) = amount(range, "step") else { return };
     if step.sign() <= 0 {
         check(true, "step", step, "must be greater than zero".to_owned());
@@ -148,9 +128,20 @@ fn validate_range(
     let first = min.plus(step);
     let why = format!("one step {first} is larger than capacity value: {total}");
     check(first > total, "step", step, why);
+    let amounts = [("default", Some(default)), ("min", Some(min)), ("max", max)];
+    let mut negative = amounts
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .filter(|(_, value)| value.sign() < 0)
+        .peekable();
+    if negative.peek().is_some() {
+        return negative.for_each(|(key, value)| {
+            check(true, key, value, "must be greater than or equal to 0".to_owned())
+        });
+    }
     for value in [Some(default), max].into_iter().flatten() {
-        let rest =
-            value.milli_value().saturating_sub(min.milli_value()) % step.milli_value().max(1);
+        // Upstream computes with the amounts rounded up.
+        let rest = value.value().saturating_sub(min.value()) % step.value().max(1);
         let why = format!("value is not a multiple of a given step ({step}) from ({min})");
         check(rest != 0, "step", value, why);
     }

@@ -131,7 +131,11 @@ async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Stat
         let (at, base) = (number(ip), number(first));
         ip.is_ipv4() == first.is_ipv4() && at >= base && at - base < count
     });
-    let why = if !inside {
+    let why = if !inside && ctx.dry_run {
+        format!(
+            "the provided IP ({ip}) is not in the valid range. The range of valid IPs is {range}"
+        )
+    } else if !inside {
         "the provided network does not match the current range".to_owned()
     } else if !ctx.dry_run && !is_free(ctx, ip).await? {
         "provided IP is already allocated".to_owned()
