@@ -108,6 +108,13 @@ def generated_names(request: Request, response: Response) -> Response:
     return strings(response, lambda text: pattern.sub(r'\1<random>', text))
 
 
+def quoted_range(request: Request, response: Response) -> Response:
+    """for a cluster IP outside all ServiceCIDRs, upstream's error quotes a random one of them"""
+    if response['status'] != 422 or not request.resource.endswith('/services'):
+        return response
+    return strings(response, lambda text: re.sub(r'(The range of valid IPs is <address>)/(16|28)\b', r'\1', text))
+
+
 def no_response(_: Request, real: Response, ours: Response) -> bool:
     """kube-apiserver closes the connection without a response, also at a second attempt"""
     return real['status'] == NO_RESPONSE and ours['status'] != NO_RESPONSE
@@ -166,7 +173,8 @@ def same_spec(request: Request, real: Response, ours: Response, stored: Object) 
     return is_same and all(re.match(rf'body {counted}', f'{fault} {example}') for fault, example in found.items())
 
 
-REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys, generated_names]
+REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys,
+            quoted_range, generated_names]
 OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time]
 
 

@@ -26,8 +26,9 @@ pub(crate) fn validate_at_most_100_percent(value: &Value, path: &Path<'_>, error
     }
 }
 
-/// The number; that of a percentage is its value in percent.
+/// The number; that of a percentage is its value in percent, and a text of digits counts too.
 pub(crate) fn number(value: &Value) -> i64 {
-    let percent = value.as_str().and_then(|t| t.strip_suffix('%')).and_then(|t| t.parse().ok());
-    percent.or(value.as_i64()).unwrap_or(0)
+    let Some(text) = value.as_str() else { return value.as_i64().unwrap_or(0) };
+    let percent = text.strip_suffix('%').filter(|t| t.bytes().all(|b| b.is_ascii_digit()));
+    percent.unwrap_or(text).parse().unwrap_or(0)
 }

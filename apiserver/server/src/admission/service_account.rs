@@ -163,11 +163,17 @@ fn unlisted_env(container: &Value, noun: &str, secrets: &[&str]) -> Option<Strin
     Some(format!("{who} envFrom referencing secret.secretName={names:?}"))
 }
 
-/// Mounts the token volume in containers that have no other mount at its path.
+/// Mounts the token volume in containers that have no other mount at its path. Adds the volume unless the Pod has
+/// one, as it does when admission runs again after a sidecar was injected.
 fn mount(pod: &mut Value) {
-    let mut rng = rand::rng();
-    let suffix = (0..5).map(|_| char::from(ALPHABET[rng.random_range(0..ALPHABET.len())]));
-    let name: String = VOLUME_PREFIX.chars().chain(suffix).collect();
+    let mut names = fields::list(pod, "/spec/volumes").iter().map(|one| fields::text(one, "/name"));
+    let existing = names.find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
+    let has_volume = existing.is_some();
+    let name = existing.unwrap_or_else(|| {
+        let mut rng = rand::rng();
+        let suffix = (0..5).map(|_| char::from(ALPHABET[rng.random_range(0..ALPHABET.len())]));
+        VOLUME_PREFIX.chars().chain(suffix).collect()
+    });
     let mut needed = false;
     for path in ["/spec/initContainers", "/spec/containers"] {
         for container in fields::list_mut(pod, path) {
@@ -181,7 +187,7 @@ fn mount(pod: &mut Value) {
             fields::set(container, "/volumeMounts", mounts);
         }
     }
-    if needed {
+    if needed && !has_volume {
         let mut volumes = fields::list(pod, "/spec/volumes").to_vec();
         volumes.push(volume(&name));
         fields::set(pod, "/spec/volumes", volumes);

@@ -79,9 +79,23 @@ fn schedule(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         let why = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
         errors.invalid(&at, schedule, why);
     }
-    if let Err(why) = Schedule::parse(schedule) {
+    if let Err(why) = without_zone(schedule).and_then(Schedule::parse) {
         errors.invalid(&at, schedule, &why);
     }
+}
+
+/// Removes a leading `TZ=ZONE` or `CRON_TZ=ZONE`. Fails if the zone is unknown or nothing follows it.
+fn without_zone(schedule: &str) -> Result<&str, String> {
+    let zoned = schedule.strip_prefix("TZ=").or_else(|| schedule.strip_prefix("CRON_TZ="));
+    let Some(zoned) = zoned else { return Ok(schedule) };
+    let Some((zone, rest)) = zoned.split_once(' ') else {
+        let why = "invalid schedule format: runtime error: slice bounds out of range [:-1]";
+        return Err(why.to_owned());
+    };
+    if !matches!(zone, "" | "Local") && jiff::tz::TimeZone::get(zone).is_err() {
+        return Err(format!("provided bad location {zone}: unknown time zone {zone}"));
+    }
+    Ok(rest.trim())
 }
 
 fn time_zone(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
