@@ -246,7 +246,7 @@ async fn pull(node: &Node, requested: &str, authfile: Option<&Path>) -> Result<(
 /// Formats duration and transfer rate.
 fn speed(bytes: u64, time: Duration) -> String {
     // Both are far below 2^52.
-    #[allow(clippy::cast_precision_loss, reason = "a speed for people")]
+    #[allow(clippy::cast_precision_loss, reason = "the rate is only printed")]
     let megabytes = bytes as f64 / 1e6;
     let seconds = time.as_secs_f64().max(1e-3);
     format!("{seconds:.2} s, {:.1} MB/s", megabytes / seconds)

@@ -20,7 +20,7 @@ pub(crate) fn text() -> &'static str {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn all_versions_are_told() {
+    fn all_versions_are_printed() {
         let text = super::text();
         assert!(text.starts_with(env!("CARGO_PKG_VERSION")), "{text}");
         assert!(text.contains("Kubernetes v1.37.") && text.contains("etcd 3.7."), "{text}");

@@ -10,7 +10,7 @@ use stdx::pki::{Authority, Certificate, finish_write, issuer_index};
 
 use super::files;
 
-/// Fraction of the lifetime after selection a certificate is renewed.
+/// Fraction of the lifetime after which a certificate is renewed.
 const RENEWAL_FRACTION: f64 = 2.0 / 3.0;
 /// Interval between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -136,7 +136,7 @@ mod tests {
         let read = |name: &str| std::fs::read(file(name)).expect("a certificate");
         let before = ["apiserver.crt", "foreign.crt", "ca.crt"].map(read);
         renew(&dir, Selection::Due).expect("no error");
-        assert_eq!(["apiserver.crt", "foreign.crt", "ca.crt"].map(read), before, "all are young");
+        assert_eq!(["apiserver.crt", "foreign.crt", "ca.crt"].map(read), before, "none is due");
         renew(&dir, Selection::All).expect("no error");
         let after = ["apiserver.crt", "foreign.crt", "ca.crt"].map(read);
         assert_ne!(after[0], before[0]);

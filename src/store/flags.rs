@@ -207,7 +207,7 @@ const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
 impl StoreFlags {
-    /// Whether client URLs use https without a configured certificate. With https peers the response is no: their
+    /// Whether client URLs use https without a configured certificate. False with https peers: their
     /// certificates must come from a shared authority.
     pub(crate) fn needs_certificates(&self) -> bool {
         let is_secure = |urls: &[ListenUrl]| urls.iter().any(ListenUrl::is_secure);

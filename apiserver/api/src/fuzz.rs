@@ -114,7 +114,7 @@ const TARGETS: &[Target] = &[
 ];
 
 #[test]
-fn parsers_return_errors_for_malformed_input() {
+fn decoders_refuse_invalid_input() {
     fuzz::run(TARGETS);
 }
 

@@ -69,7 +69,7 @@ fn variables_that_need_each_other_end_with_an_error() {
 #[test]
 fn an_answer_that_is_missing_ends_the_evaluation() {
     fn ask<'a>(_: Call<'_, 'a>) -> Result<Value<'a>, Error> {
-        Err(Error::unanswered("nobody asked yet"))
+        Err(Error::unanswered("no decision yet"))
     }
     const ROWS: &[Row] = &[Row::new("ask", &["() -> bool"], ask)];
     let env = Env::new(&[Library { rows: ROWS, types: &[] }], 37);

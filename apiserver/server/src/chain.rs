@@ -305,14 +305,9 @@ async fn resource(
         kinds = server.kinds.load_full();
     }
     let Authenticated { parts, body, peer, user } = request;
-    if !kinds.has_group(&info.group) {
-        body::drain(body).await;
-        return Ok(endpoints::unknown_path());
-    }
     let found = kinds.get(&info.group, &info.version, &info.resource);
-    if !has_built_in_group(&info.group)
-        && found.as_ref().is_none_or(|kind| !matches_scope(kind, &info))
-    {
+    let is_served = found.as_ref().is_some_and(|kind| matches_scope(kind, &info));
+    if !kinds.has_group(&info.group) || !(is_served || has_built_in_group(&info.group)) {
         body::drain(body).await;
         return Ok(endpoints::unknown_path());
     }

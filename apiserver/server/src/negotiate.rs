@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_wish_that_can_be_met_wins() {
+    fn the_first_supported_media_type_is_chosen() {
         let kubectl = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
         assert_eq!(choose(kubectl), Some((Encoding::Json, Shape::Table)));
         let old = "application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json";

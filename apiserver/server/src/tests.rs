@@ -21,6 +21,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
+use stdx::wait::until;
 
 use crate::config::Config;
 use crate::server::Server;
@@ -33,16 +34,7 @@ struct Rig {
     storage: Arc<Memory>,
     /// Client CA.
     authority: stdx::pki::Authority,
-    _folder: Folder,
-}
-
-/// Directory that is deleted on drop.
-struct Folder(std::path::PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+    _folder: tempfile::TempDir,
 }
 
 impl Rig {
@@ -72,13 +64,13 @@ impl Rig {
         storage: Arc<Memory>,
         configure: impl FnOnce(&mut Config),
     ) -> Self {
-        let folder = std::env::temp_dir().join(format!("trireme-server-{}", uuid::Uuid::new_v4()));
+        let folder = tempfile::tempdir().expect("a directory");
         let (key, _) = stdx::pki::signing_key().expect("a key");
-        let path = folder.join("sa.key");
+        let path = folder.path().join("sa.key");
         stdx::pki::write_secret(&path, key.as_bytes()).expect("a writable folder");
         let address = SocketAddr::from(([127, 0, 0, 1], 6443));
         let authority = stdx::pki::Authority::create("authority").expect("an authority");
-        let ca = folder.join("ca.crt");
+        let ca = folder.path().join("ca.crt");
         stdx::pki::write_public(&ca, authority.cert_pem().as_bytes()).expect("a writable folder");
         let tls = stdx::tls::ServerTls { client_ca: Some(ca), ..Default::default() };
         let mut config = Config::new("m1", address, tls);
@@ -86,7 +78,7 @@ impl Rig {
         configure(&mut config);
         let server = Server::new(config, address, shared, Shutdown::new()).expect("a server");
         server.run();
-        let rig = Self { server, storage, authority, _folder: Folder(folder) };
+        let rig = Self { server, storage, authority, _folder: folder };
         rig.until("GET /readyz", |code, _| code == 200).await;
         rig
     }
@@ -143,15 +135,6 @@ impl Rig {
             wanted(code, &response).then_some(response)
         })
         .await
-    }
-}
-
-/// Waits for a condition.
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
-    let limit = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !holds().await {
-        assert!(tokio::time::Instant::now() < limit, "timeout: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
@@ -216,11 +199,10 @@ async fn a_role_grants_only_its_verbs_and_resources() {
     let (code, response) = rig.admin(&format!("POST {group}/rolebindings"), Some(binding)).await;
     assert_eq!(code, 201, "{response}");
     let list = "GET /api/v1/namespaces/default/configmaps";
-    let limit = tokio::time::Instant::now() + Duration::from_secs(10);
-    while rig.send("alice", &[], list, None).await.0 != 200 {
-        assert!(tokio::time::Instant::now() < limit, "the binding has no effect");
-        tokio::task::yield_now().await;
-    }
+    until("the binding takes effect", || async {
+        rig.send("alice", &[], list, None).await.0 == 200
+    })
+    .await;
     let (code, response) =
         rig.send("alice", &[], "GET /api/v1/namespaces/default/secrets", None).await;
     let text = "secrets is forbidden: User \"alice\" cannot list resource \"secrets\" in API group \"\" in \
@@ -306,11 +288,10 @@ async fn end_session(rig: &Rig) {
         "spec": {"holderIdentity": "m1_x", "leaseTransitions": 3, "leaseDurationSeconds": 15}});
     let bound = [("trireme-session", "true")];
     let process = Bytes::from_static(b"/trireme/processes/1");
-    let limit = tokio::time::Instant::now() + Duration::from_secs(10);
-    while rig.storage.get_local(&process).await.expect("a store").item.is_none() {
-        assert!(tokio::time::Instant::now() < limit, "no session");
-        tokio::task::yield_now().await;
-    }
+    until("the process has a session", || async {
+        rig.storage.get_local(&process).await.expect("a store").item.is_some()
+    })
+    .await;
     let (code, made) = rig
         .send_with("kube", &["system:masters"], &format!("POST {path}"), Some(lease), &bound)
         .await;

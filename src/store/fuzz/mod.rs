@@ -18,7 +18,7 @@ const TARGETS: &[Target] = &[
 ];
 
 #[test]
-fn decoders_refuse_what_they_do_not_understand() {
+fn decoders_refuse_invalid_input() {
     fuzz::run(TARGETS);
 }
 

@@ -72,7 +72,7 @@ fn differences(path: &str, got: &Value, want: &Value, out: &mut Vec<String>) {
                     (Some(a), Some(b)) => differences(&under, a, b, out),
                     _ if IGNORED_PATHS.contains(&under.as_str())
                         || IGNORED_NAMES.contains(&key.as_str()) => {}
-                    (Some(a), None) => out.push(format!("{under}: {a} is too much")),
+                    (Some(a), None) => out.push(format!("{under}: {a} is unexpected")),
                     (None, Some(b)) => out.push(format!("{under}: {b} is missing")),
                     (None, None) => {}
                 }

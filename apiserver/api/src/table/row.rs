@@ -153,7 +153,7 @@ pub(crate) fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Joins at limit `limit` texts, and adds the number of the others.
+/// Joins at most `limit` texts, and adds the number of the others.
 pub(crate) fn few(mut all: Vec<String>, limit: usize, separator: &str) -> String {
     let more = all.len().saturating_sub(limit);
     all.truncate(limit);

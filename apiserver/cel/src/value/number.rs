@@ -47,7 +47,7 @@ pub fn text(value: f64) -> String {
     format!("{digits}e{sign}{:02}", exponent.abs())
 }
 
-/// Reads a floating point number as Go does: also `1_000`-less hexadecimal ones, `inf` and `nan`.
+/// Parses a decimal floating-point number, `inf` or `nan`. As in Go, an overflow is an error.
 pub(crate) fn parse(text: &str) -> Result<f64, Error> {
     let failed = || Error::new("type conversion error from 'string' to 'double'");
     let value: f64 = text.parse().map_err(|_| failed())?;

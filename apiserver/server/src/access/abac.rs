@@ -13,7 +13,7 @@ const API_VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
 const ALL: &str = "*";
 const READING: [&str; 3] = ["get", "list", "watch"];
 
-/// What a user or group may do. An empty field matches nothing, `*` everything.
+/// Permissions of a user or group. An empty field matches nothing, `*` everything.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Policy {

@@ -194,7 +194,7 @@ fn check(
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a ratio for people, as upstream computes it")]
+#[expect(clippy::cast_precision_loss, reason = "upstream computes the ratio with floats, too")]
 fn float(n: i64) -> f64 {
     n as f64
 }

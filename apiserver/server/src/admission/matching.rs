@@ -1,4 +1,4 @@
-//! Which writes a webhook or an admission policy wants to see: resource rules, selectors and match policy.
+//! Matches writes with webhooks and admission policies: resource rules, selectors and match policy.
 
 use api::selector::Labels;
 use api::status::Status;

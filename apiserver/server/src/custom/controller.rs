@@ -1,4 +1,4 @@
-//! Looks after definitions, at the replica that leads the store: accepts names, sets conditions, registers API services,
+//! Reconciles definitions, at the replica that leads the store: accepts names, sets conditions, registers API services,
 //! and removes the objects of deleted definitions.
 
 use api::schema::names::{self, Deletion};
@@ -23,7 +23,7 @@ use crate::storage::{Compare, Outcome, Range, Txn, keys};
 pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 /// Interval of attempts while objects with finalizers hold a definition.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Objects that are deleted between two looks at the definition.
+/// Objects that are deleted between two reads of the definition.
 const BATCH: usize = 500;
 /// Label of API services that follow definitions.
 const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
@@ -64,7 +64,7 @@ pub(crate) async fn run(server: Arc<Server>) {
 /// Revisions of definitions that need nothing until they change. Other definitions can't take accepted names from them.
 type Settled = BTreeMap<String, i64>;
 
-/// Brings all definitions into their wanted state. Returns whether some need another look without a change of theirs.
+/// Brings all definitions into their wanted state. Returns whether some need another pass without a change of theirs.
 async fn settle(
     server: &Arc<Server>,
     client: &Client,

@@ -1,4 +1,4 @@
-//! Custom objects between their versions, and between the schema of their writing and that of today.
+//! Converts custom objects between versions, and from an earlier schema to the current one.
 
 use api::fields;
 use api::schema::Definition;
@@ -18,7 +18,7 @@ use crate::server::Server;
 
 /// Timeout of a conversion webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Versions of ConversionReview that are spoken. The webhook's order decides.
+/// Supported versions of ConversionReview. The webhook's order decides.
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// Conversion of one definition's objects.

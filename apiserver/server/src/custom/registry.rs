@@ -253,7 +253,7 @@ pub(crate) fn has_condition(definition: &Value, kind: &str) -> bool {
     })
 }
 
-/// Whether its names were looked at: then it is served or has a conflict.
+/// Whether its names were checked: then it is served or has a conflict.
 fn is_settled(definition: &Value) -> bool {
     is_served(definition)
         || fields::list(definition, "/status/conditions").iter().any(|condition| {

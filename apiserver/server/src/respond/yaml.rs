@@ -1,4 +1,4 @@
-//! YAML as the original's library writes it: keys sorted, lists not indented, texts plain where they stay texts
+//! YAML as upstream's library writes it: keys sorted, lists not indented, texts plain where they stay texts
 //! when read again, folded at 80 columns.
 
 use serde_json::Value;

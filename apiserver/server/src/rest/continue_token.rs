@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_comes_back_as_it_went() {
+    fn a_token_is_unchanged_after_a_round_trip() {
         let token = encode("ns/a\0", 42);
         assert_eq!(decode(&token), Ok(("ns/a\0".to_owned(), 42)));
     }

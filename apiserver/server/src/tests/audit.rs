@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::Shutdown;
 use stdx::pki::Authority;
+use stdx::wait::wait_until;
 use tokio::net::TcpListener;
 
 use super::https::{Listening, server_tls};
@@ -170,11 +170,7 @@ async fn a_webhook_gets_batches_of_events_and_the_rest_at_shutdown() {
     for _ in 0..3 {
         assert_eq!(server.get("/version").await.status(), 200);
     }
-    let end = tokio::time::Instant::now() + Duration::from_secs(60);
-    while received.lock().len() < 4 {
-        assert!(tokio::time::Instant::now() < end, "the first batch is full");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_until("the first batch is full", || received.lock().len() >= 4).await;
     server.stop().await;
     let received = received.lock();
     let count = |stage: &str| received.iter().filter(|event| event["stage"] == stage).count();

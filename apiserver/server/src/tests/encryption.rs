@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use stdx::wait::until;
 use tokio::net::UnixListener;
 use tonic::{Request as Call, Response, Status};
 
@@ -238,18 +238,15 @@ async fn a_key_is_rotated_by_rewriting_objects() {
         "nothing to write"
     );
     file(folder.path(), &[keys("aesgcm", &[new]), keys("aescbc", &[old])]);
-    let end = tokio::time::Instant::now() + Duration::from_secs(60);
-    while !stored().await.starts_with("k8s:enc:aesgcm:v1:new:") {
-        assert!(tokio::time::Instant::now() < end, "the new key is not in use");
+    until("the new key is in use", || async {
         let (code, response) = rig.admin(&put, Some(same.clone())).await;
         assert!(code == 200 || code == 409, "{response}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        stored().await.starts_with("k8s:enc:aesgcm:v1:new:")
+    })
+    .await;
     file(folder.path(), &[keys("aescbc", &[old])]);
-    while rig.admin(&format!("GET {secrets}/a"), None).await.0 == 200 {
-        assert!(tokio::time::Instant::now() < end, "the new key is still in use");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let get = format!("GET {secrets}/a");
+    until("the new key is gone", || async { rig.admin(&get, None).await.0 != 200 }).await;
     let (code, lost) = rig.admin(&format!("GET {secrets}"), None).await;
     let text = "Internal error occurred: unable to transform key \"/registry/secrets/default/a\": no matching prefix found";
     assert_eq!((code, lost["message"].as_str()), (500, Some(text)));

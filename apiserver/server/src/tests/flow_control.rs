@@ -5,6 +5,7 @@ use http::Request;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::wait::until;
 
 use super::Rig;
 use crate::flow_control::FlowControl;
@@ -56,20 +57,13 @@ async fn responses_name_the_flow_schema_and_priority_level_of_the_user() {
         uid("flowschemas/global-default").await,
         uid("prioritylevelconfigurations/global-default").await,
     ];
-    let end = tokio::time::Instant::now() + Duration::from_secs(10);
-    while headers("bob").await != global {
-        assert!(tokio::time::Instant::now() < end, "the objects are not in effect");
-        tokio::task::yield_now().await;
-    }
+    until("the objects take effect", || async { headers("bob").await == global }).await;
     let (code, made) =
         rig.admin(&format!("POST {group}/flowschemas"), Some(schema("bob", "workload-high"))).await;
     assert_eq!(code, 201, "{made}");
     let own =
         [uid("flowschemas/bob").await, uid("prioritylevelconfigurations/workload-high").await];
-    while headers("bob").await != own {
-        assert!(tokio::time::Instant::now() < end, "the new schema is not in effect");
-        tokio::task::yield_now().await;
-    }
+    until("the new schema takes effect", || async { headers("bob").await == own }).await;
     assert_eq!(headers("alice").await, global);
     let (_, levels) =
         rig.admin("GET /debug/api_priority_and_fairness/dump_priority_levels", None).await;

@@ -6,11 +6,11 @@ use rustls_pki_types::ServerName;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::Shutdown;
 use stdx::pki::{Authority, CertSpec};
 use stdx::serve::Body;
 use stdx::tls::{ClientAuth, ServerTls};
+use stdx::wait::until;
 use tokio_rustls::TlsConnector;
 
 use crate::backend;
@@ -62,11 +62,8 @@ impl Listening {
         change(&mut config);
         let server = Server::start(config, storage, Shutdown::new()).await.expect("a server");
         let listening = Self { server, authority };
-        let end = tokio::time::Instant::now() + Duration::from_secs(60);
-        while listening.get("/readyz").await.status() != 200 {
-            assert!(tokio::time::Instant::now() < end, "the server is not ready");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        until("the server is ready", || async { listening.get("/readyz").await.status() == 200 })
+            .await;
         listening
     }
 

@@ -1,6 +1,7 @@
 //! Admission policies with parameters.
 
 use super::*;
+use stdx::wait::until;
 
 const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
 const BINDINGS: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
@@ -37,7 +38,7 @@ async fn a_policy_reads_its_parameters_through_variables() {
         .await
         .0
     };
-    eventually("the name is rejected", async || create("root").await == 422).await;
+    until("the name is rejected", || async { create("root").await == 422 }).await;
     assert_eq!(create("web").await, 201);
 }
 
@@ -55,7 +56,7 @@ async fn authors_of_policies_and_bindings_must_be_allowed_to_read_the_parameters
     let create = async |path: &str, object| {
         rig.send("alice", &[], &format!("POST {path}"), Some(object)).await
     };
-    eventually("the role takes effect", async || {
+    until("the role takes effect", || async {
         create(POLICIES, policy("maps", "ConfigMap")).await.0 == 201
     })
     .await;

@@ -1,6 +1,7 @@
 //! Permissions on the signers of certificates.
 
 use super::*;
+use stdx::wait::until;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests";
@@ -20,7 +21,7 @@ async fn grant(rig: &Rig, user: &str, signer: &str) {
         "roleRef": {"kind": "ClusterRole", "name": user}});
     rig.create(&format!("{RBAC}/clusterrolebindings"), binding).await;
     let read = format!("GET {REQUESTS}/r/status");
-    eventually("the binding has an effect", async || {
+    until("the binding has an effect", || async {
         rig.send(user, &[], &read, None).await.0 == 200
     })
     .await;

@@ -1,6 +1,7 @@
 //! Admission webhooks, each a real HTTPS server on loopback.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use stdx::wait::until;
 
 use super::access::Remote;
 use super::*;
@@ -43,7 +44,7 @@ async fn register(rig: &Rig, kind: &str, client: Value, settings: Value) {
     let path = format!("/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations");
     rig.create(&path, json!({"metadata": {"name": format!("c{before}")}, "webhooks": [webhook]}))
         .await;
-    eventually("the webhook is compiled", async || count() > before).await;
+    until("the webhook is compiled", || async { count() > before }).await;
 }
 
 fn named(name: &str) -> Value {

@@ -84,7 +84,7 @@ impl Load {
                 let name = format!("config-{number}");
                 let path = format!("/api/v1/namespaces/default/configmaps/{name}");
                 let path = format!("{path}?fieldManager=bench&force=true");
-                // Not the same at the second time.
+                // The second load changes the value.
                 let changed = self.name.starts_with("change").to_string();
                 let data = json!({"url": "https://example.com/", "level": "3", "on": changed});
                 let object = json!({"apiVersion": "v1", "kind": "ConfigMap",

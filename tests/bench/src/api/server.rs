@@ -92,7 +92,7 @@ impl Server {
     }
 }
 
-/// Sends a request and reads the response; a status of an error is one.
+/// Sends a request and reads the response; an error status is an error.
 pub(crate) async fn send(
     client: &Client,
     method: Method,

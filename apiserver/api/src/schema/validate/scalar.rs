@@ -196,7 +196,7 @@ impl Amount {
     /// Truncates to an integer.
     fn truncated(self) -> Amount {
         match self {
-            #[expect(clippy::cast_possible_truncation, reason = "what the name says")]
+            #[expect(clippy::cast_possible_truncation, reason = "the truncation is intended")]
             Amount::Float(float) => Amount::Integer(float as i64),
             integer => integer,
         }

@@ -11,7 +11,7 @@ use crate::admission::Review;
 use crate::audit;
 use crate::kind::Kind;
 
-/// Result of a call that went as its policy wants.
+/// Result of a call that succeeded, or whose failure is ignored.
 pub(super) enum Called {
     /// The webhook decided.
     Decided(Verdict),

@@ -39,7 +39,7 @@ pub(crate) struct Webhook {
     pub ignores_failure: bool,
     /// Calls have no effects outside, or can do without them (`sideEffects: None` or `NoneOnDryRun`).
     pub takes_dry_run: bool,
-    /// It wants to see the object again when later plugins have changed it (`reinvocationPolicy: IfNeeded`).
+    /// The webhook is called again when later plugins have changed it (`reinvocationPolicy: IfNeeded`).
     pub reinvoked: bool,
 }
 

@@ -189,7 +189,7 @@ pub(crate) fn response(body: &[u8], uid: &str, version: Version) -> Result<Verdi
     })
 }
 
-/// Refusal by a webhook, in the original's words.
+/// Rejection by a webhook, with upstream's message.
 pub(crate) fn refusal(webhook: &str, status: Option<&Value>) -> Status {
     let base = format!("admission webhook {webhook:?} denied the request");
     let text = |path| status.map(|status| fields::text(status, path)).unwrap_or_default();

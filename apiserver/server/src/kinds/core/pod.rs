@@ -159,7 +159,7 @@ mod tests {
         };
         assert_eq!(grace("StatefulSet", 0, None), Some(1));
         assert_eq!(grace("ReplicaSet", 0, None), Some(0));
-        assert_eq!(grace("StatefulSet", 0, Some(0)), Some(0), "who forces it gets it");
+        assert_eq!(grace("StatefulSet", 0, Some(0)), Some(0), "a forced deletion is immediate");
         assert_eq!(grace("StatefulSet", 30, None), Some(30));
     }
 }

@@ -6,8 +6,8 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::Shutdown;
+use stdx::wait::until;
 
 use super::backend::Backend;
 use crate::config::Config;
@@ -27,21 +27,18 @@ async fn send(server: &Arc<Server>, what: &str, body: Option<Value>) -> (u16, Va
 }
 
 /// Starts an API server and waits until it is ready; also returns its directory.
-async fn start(storage: &Arc<Etcd>) -> (Arc<Server>, std::path::PathBuf) {
-    let folder = tempfolder();
+async fn start(storage: &Arc<Etcd>) -> (Arc<Server>, tempfile::TempDir) {
+    let folder = tempfile::tempdir().expect("a directory");
     let (key, _) = stdx::pki::signing_key().expect("a key");
-    let path = folder.join("sa.key");
+    let path = folder.path().join("sa.key");
     stdx::pki::write_secret(&path, key.as_bytes()).expect("a writable folder");
     let address = SocketAddr::from(([127, 0, 0, 1], 6443));
     let mut config = Config::new("m1", address, stdx::tls::ServerTls::default());
     config.signing_key = path;
     let server = Server::new(config, address, storage.clone(), Shutdown::new()).expect("a server");
     server.run();
-    let end = tokio::time::Instant::now() + Duration::from_secs(120);
-    while send(&server, "GET /readyz", None).await.0 != 200 {
-        assert!(tokio::time::Instant::now() < end, "the server is not ready");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until("the server is ready", || async { send(&server, "GET /readyz", None).await.0 == 200 })
+        .await;
     (server, folder)
 }
 
@@ -56,7 +53,7 @@ async fn compact(storage: &Etcd) {
 /// Tests Services with their addresses, and paged lists up to their expiry.
 async fn test_services_and_lists(backend: Backend) {
     let storage = Arc::new(backend.direct().await);
-    let (server, folder) = start(&storage).await;
+    let (server, _folder) = start(&storage).await;
     let services = "/api/v1/namespaces/default/services";
     let service = |name: &str, ip: &str| json!({"metadata": {"name": name}, "spec": {"clusterIP": ip, "ports": [{"port": 80}]}});
     let create = format!("POST {services}");
@@ -83,7 +80,6 @@ async fn test_services_and_lists(backend: Backend) {
     assert_eq!((code, gone["reason"].as_str()), (410, Some("Expired")), "{gone}");
     assert_eq!(storage.member(), 0, "sessions are disabled");
     server.shutdown.trigger();
-    std::fs::remove_dir_all(folder).ok();
 }
 
 /// As upstream, the error has a continue token for the rest of the list at the latest revision.
@@ -91,7 +87,7 @@ async fn test_services_and_lists(backend: Backend) {
 async fn an_expired_list_can_continue_at_the_latest_revision() {
     let backend = Backend::store().await;
     let storage = Arc::new(backend.direct().await);
-    let (server, folder) = start(&storage).await;
+    let (server, _folder) = start(&storage).await;
     let maps = "/api/v1/namespaces/default/configmaps";
     for name in ["a", "b", "c", "d", "e"] {
         let object = json!({"metadata": {"name": name}});
@@ -121,11 +117,6 @@ async fn an_expired_list_can_continue_at_the_latest_revision() {
     assert!(revision(&rest) > revision(&first), "{rest}");
     assert_eq!(rest["metadata"]["continue"], Value::Null, "the list is complete");
     server.shutdown.trigger();
-    std::fs::remove_dir_all(folder).ok();
-}
-
-fn tempfolder() -> std::path::PathBuf {
-    std::env::temp_dir().join(format!("trireme-server-{}", uuid::Uuid::new_v4()))
 }
 
 #[tokio::test(flavor = "multi_thread")]

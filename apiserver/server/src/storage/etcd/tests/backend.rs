@@ -19,7 +19,7 @@ const BUFFER_SIZE: usize = 16 * 1024;
 
 /// Store that is stopped on drop.
 pub(super) struct Backend {
-    folder: PathBuf,
+    folder: tempfile::TempDir,
     process: Option<Child>,
     /// Members of a `store` cluster; empty for etcd.
     pub(super) members: Vec<(store::Handle, Shutdown)>,
@@ -38,14 +38,7 @@ impl Drop for Backend {
             process.kill().ok();
             process.wait().ok();
         }
-        std::fs::remove_dir_all(&self.folder).ok();
     }
-}
-
-fn folder() -> PathBuf {
-    let folder = std::env::temp_dir().join(format!("trireme-etcd-{}", uuid::Uuid::new_v4()));
-    std::fs::create_dir_all(&folder).expect("a writable folder");
-    folder
 }
 
 /// Program of upstream; `None` if it is not installed.
@@ -69,7 +62,8 @@ pub(super) fn free() -> SocketAddr {
 impl Backend {
     fn new() -> Self {
         let (members, addresses) = (Vec::new(), Vec::new());
-        Self { folder: folder(), process: None, members, addresses, shutdown: Shutdown::new() }
+        let folder = tempfile::tempdir().expect("a directory");
+        Self { folder, process: None, members, addresses, shutdown: Shutdown::new() }
     }
 
     /// Starts etcd; `None` if it is not installed.
@@ -83,7 +77,7 @@ impl Backend {
         let (client, peer) = (format!("http://{address}"), format!("http://{}", free()));
         let process = Command::new(bin)
             .arg("--data-dir")
-            .arg(&backend.folder)
+            .arg(backend.folder.path())
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &format!("default={peer}")])
@@ -101,7 +95,7 @@ impl Backend {
         let mut configs: Vec<store::Config> = (0..3)
             .map(|at| {
                 let name = format!("m{at}");
-                store::Config::new(&name, backend.folder.join(&name), free())
+                store::Config::new(&name, backend.folder.path().join(&name), free())
             })
             .collect();
         let initial: Vec<_> =

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 use stdx::pki::Authority;
+use stdx::wait::until;
 
 use super::backend::{Backend, free, oracle};
 use crate::storage::Storage;
@@ -62,13 +62,11 @@ impl Upstream {
             .spawn()
             .expect("kube-apiserver starts");
         let upstream = Self { process, authority, address };
-        let end = tokio::time::Instant::now() + Duration::from_secs(300);
-        while tokio::net::TcpStream::connect(address).await.is_err()
-            || upstream.request("GET /readyz", None).await.0 != 200
-        {
-            assert!(tokio::time::Instant::now() < end, "kube-apiserver is not ready");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        until("kube-apiserver is ready", || async {
+            tokio::net::TcpStream::connect(address).await.is_ok()
+                && upstream.request("GET /readyz", None).await.0 == 200
+        })
+        .await;
         Some(upstream)
     }
 
