@@ -20,6 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 
+use crate::aggregation::front_proxy::Identity;
 use crate::server::Server;
 
 pub(crate) use self::pool::Pool;
@@ -122,14 +123,13 @@ impl Backend {
         format!("{}:{port}", self.server_name())
     }
 
-    /// TLS settings.
-    fn tls(&self, server: &Server) -> Result<Arc<ClientConfig>, Error> {
+    /// TLS settings, with this client certificate.
+    fn tls(&self, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, Error> {
         let failed = |error: stdx::tls::Error| Error::Tls(stdx::chain(&error));
         if self.insecure && !self.front_proxy {
             return Ok(Arc::new(stdx::tls::unverified::config(&["http/1.1"])));
         }
-        let identity = if self.front_proxy { server.front_proxy.identity() } else { None };
-        let identity = identity.as_deref().map(|(cert, key)| (&cert[..], &key[..]));
+        let identity = identity.map(|(cert, key)| (&cert[..], &key[..]));
         if self.insecure {
             return stdx::tls::unverified::config_with(identity, &["http/1.1"]).map_err(failed);
         }

@@ -6,6 +6,7 @@ mod credentials;
 mod custom;
 mod encryption;
 mod flow_control;
+mod front_proxy;
 pub(crate) mod https;
 mod inflight;
 mod policies;

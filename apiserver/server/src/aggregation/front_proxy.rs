@@ -5,13 +5,12 @@
 //! `--proxy-client-cert-file` replaces both.
 
 use api::fields;
-use arc_swap::ArcSwapOption;
 use client::Client;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stdx::pki::{Authority, CertSpec};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::authentication_trust;
 use crate::identity::MASTERS;
@@ -27,18 +26,27 @@ const ROTATION_INTERVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Interval at which the ConfigMap is checked, in addition to its deletion.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which a request of a starting server waits for the first certificate.
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Certificate and key as PEM.
 pub(crate) type Identity = (Vec<u8>, Vec<u8>);
 
 /// The current identity.
 #[derive(Default)]
-pub(crate) struct FrontProxy(ArcSwapOption<Identity>);
+pub(crate) struct FrontProxy(watch::Sender<Option<Arc<Identity>>>);
 
 impl FrontProxy {
-    /// The client certificate and its key; `None` until the store could be read.
-    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
-        self.0.load_full()
+    /// The client certificate and its key; `None` if the first one is not issued in time.
+    pub(crate) async fn identity(&self) -> Option<Arc<Identity>> {
+        let mut current = self.0.subscribe();
+        let issued = tokio::time::timeout(ISSUE_TIMEOUT, current.wait_for(Option::is_some)).await;
+        issued.ok()?.ok()?.clone()
+    }
+
+    /// Replaces the identity for all later requests.
+    pub(crate) fn set(&self, identity: Identity) {
+        self.0.send_replace(Some(Arc::new(identity)));
     }
 }
 
@@ -109,7 +117,7 @@ async fn renew(server: &Server) -> Result<String, String> {
             (identity, authority.cert_pem().to_owned())
         }
     };
-    server.front_proxy.0.store(Some(Arc::new(identity)));
+    server.front_proxy.set(identity);
     Ok(authority)
 }
 

@@ -12,6 +12,7 @@ use stdx::serve::Body;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::{Backend, Error, handshake};
+use crate::aggregation::front_proxy::Identity;
 use crate::server::Server;
 
 /// Idle connections kept per backend.
@@ -24,7 +25,25 @@ pub(crate) const MAX_RESPONSE: usize = 6 << 20;
 /// TLS settings and idle connections of all backends.
 #[derive(Default)]
 pub(crate) struct Pool {
-    backends: Mutex<HashMap<Backend, Connections>>,
+    backends: Mutex<HashMap<Key, Connections>>,
+}
+
+/// A backend with the client certificate that it gets. A renewed certificate starts a new set of connections.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    backend: Backend,
+    identity: Option<Arc<Identity>>,
+}
+
+impl Key {
+    async fn new(server: &Server, backend: &Backend) -> Result<Self, Error> {
+        let mut key = Self { backend: backend.clone(), identity: None };
+        if backend.front_proxy {
+            let missing = || Error::Tls("the front-proxy certificate is not issued yet".to_owned());
+            key.identity = Some(server.front_proxy.identity().await.ok_or_else(missing)?);
+        }
+        Ok(key)
+    }
 }
 
 struct Connections {
@@ -42,6 +61,7 @@ impl Pool {
         backend: &Backend,
         request: Request<Bytes>,
     ) -> Result<Response<Bytes>, Error> {
+        let key = Key::new(server, backend).await?;
         let (parts, body) = request.into_parts();
         let build = || {
             let mut request = Request::new(stdx::serve::full(body.clone()));
@@ -51,14 +71,14 @@ impl Pool {
             request
         };
         // An idle connection may have been closed by its backend: then a new one gets the request.
-        while let Some(mut connection) = self.take(backend) {
+        while let Some(mut connection) = self.take(&key) {
             if let Ok(response) = connection.send_request(host(build(), backend)?).await {
-                return self.read(backend, connection, response).await;
+                return self.read(&key, connection, response).await;
             }
         }
-        let mut connection = self.open(server, backend).await?;
+        let mut connection = self.connect(server, &key).await?;
         let response = connection.send_request(host(build(), backend)?).await?;
-        self.read(backend, connection, response).await
+        self.read(&key, connection, response).await
     }
 
     /// Opens a connection of the caller's own.
@@ -67,36 +87,40 @@ impl Pool {
         server: &Server,
         backend: &Backend,
     ) -> Result<SendRequest<Body>, Error> {
-        let known = self.backends.lock().get(backend).map(|known| known.tls.clone());
+        self.connect(server, &Key::new(server, backend).await?).await
+    }
+
+    async fn connect(&self, server: &Server, key: &Key) -> Result<SendRequest<Body>, Error> {
+        let known = self.backends.lock().get(key).map(|known| known.tls.clone());
         let tls = match known {
             Some(tls) => tls,
             None => {
-                let tls = backend.tls(server)?;
+                let tls = key.backend.tls(key.identity.as_deref())?;
                 let connections =
                     Connections { tls: tls.clone(), made: Instant::now(), idle: Vec::new() };
-                self.backends.lock().insert(backend.clone(), connections);
+                self.backends.lock().insert(key.clone(), connections);
                 tls
             }
         };
-        handshake(backend.connect(server, tls).await?).await
+        handshake(key.backend.connect(server, tls).await?).await
     }
 
     /// Takes an idle connection.
-    fn take(&self, backend: &Backend) -> Option<SendRequest<Body>> {
+    fn take(&self, key: &Key) -> Option<SendRequest<Body>> {
         let mut backends = self.backends.lock();
         backends.retain(|_, one| {
             one.idle
                 .retain(|(sender, since)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
             !one.idle.is_empty() || one.made.elapsed() < IDLE_TIMEOUT
         });
-        let idle = &mut backends.get_mut(backend)?.idle;
+        let idle = &mut backends.get_mut(key)?.idle;
         let ready = idle.iter().position(|(sender, _)| sender.is_ready())?;
         Some(idle.swap_remove(ready).0)
     }
 
     async fn read(
         &self,
-        backend: &Backend,
+        key: &Key,
         connection: SendRequest<Body>,
         response: Response<hyper::body::Incoming>,
     ) -> Result<Response<Bytes>, Error> {
@@ -109,7 +133,7 @@ impl Pool {
             }
             whole.extend_from_slice(&data);
         }
-        if let Some(known) = self.backends.lock().get_mut(backend)
+        if let Some(known) = self.backends.lock().get_mut(key)
             && known.idle.len() < MAX_IDLE
         {
             known.idle.push((connection, Instant::now()));
