@@ -25,6 +25,7 @@ def prepare(cache: str) -> str | None:
     """Builds Gatekeeper and its image; returns what is missing."""
     missing = missing_programs('go', 'kubectl')
     if not missing and not os.path.exists(archive(cache)):
+        module(MODULE, VERSION)
         program = build(OPERATORS, MODULE, os.path.join(cache, 'gatekeeper', 'manager'))
         coredns.write_image({'manager': program}, IMAGE, {'Entrypoint': ['/manager'], 'User': '65532'}, archive(cache))
         os.remove(program)

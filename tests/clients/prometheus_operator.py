@@ -31,6 +31,7 @@ def prepare(cache: str) -> str | None:
     made = folder(cache) + '.new'
     shutil.rmtree(made, ignore_errors=True)
     for name, image in PROGRAMS.items():
+        module(MODULE, VERSION)
         program = build(OPERATORS, f'{MODULE}/cmd/{name}', os.path.join(made, name))
         image = f'quay.io/prometheus-operator/{image}:{VERSION}'
         config = {'Entrypoint': [f'/bin/{name}'], 'User': '65534'}
