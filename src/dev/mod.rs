@@ -119,9 +119,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         return Err(error);
     }
     let started = Box::pin(start_hosts(&dir, &cluster, hosts.as_deref(), &startup, &mut steps));
+    // One listener for the whole run: a signal between two would be lost.
+    let mut interrupted = std::pin::pin!(interrupted());
     let outcome = tokio::select! {
+        biased;
+        () = &mut interrupted => interrupted_error(),
         started = started => started,
-        () = interrupted() => interrupted_error(),
     };
     if let Ok(api) = outcome {
         let masters = cluster.masters().map(|host| SocketAddr::new(host.addr(), host.port));
@@ -130,7 +133,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         control_socket::serve(dir.clone(), processes.clone(), hosts.clone(), shutdown.clone())
             .await?;
         announce(&dir, &steps, api);
-        interrupted().await;
+        interrupted.await;
         terminal::note("stopping nodes, then masters");
     }
     shutdown.trigger();
