@@ -119,12 +119,13 @@ mod tests {
         let serving = tokio::spawn(serve(listener, vec![a, b], shutdown.clone()));
         let ask = || async {
             let mut stream = TcpStream::connect(front).await.expect("the load balancer accepts");
-            stream.read_u8().await.expect("a response")
+            stream.read_u8().await.ok()
         };
-        assert_eq!(ask().await, b'a');
+        assert_eq!(ask().await, Some(b'a'));
         dying.abort();
         assert!(dying.await.expect_err("aborted").is_cancelled());
-        assert_eq!(ask().await, b'b');
+        // A connection may still reach the closed listener, of which a forked process has a copy.
+        assert_eq!(stdx::wait::until_some("a master responds", ask).await, b'b');
         shutdown.trigger();
         serving.await.expect("ends");
     }
