@@ -312,7 +312,12 @@ fn proxy(
     (informers, ports): (Informers, proxy::HostPorts),
     shutdown: &Shutdown,
 ) -> JoinHandle<Result<()>> {
-    let config = crate::proxy::config(name, args.address(), args.cluster_cidr);
+    let config = proxy::Config {
+        // A range that overlaps the node's network, such as the default one, must not cut it off.
+        service_cidr: Some(args.service_cluster_ip_range)
+            .filter(|range| !range.contains(&args.address())),
+        ..proxy::Config::new(name, args.address(), args.cluster_cidr)
+    };
     let shutdown = shutdown.clone();
     stdx::task::spawn("proxy", async move {
         proxy::run(config, informers, ports, shutdown).await.context("service proxy stopped")

@@ -41,16 +41,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let client = Client::from_kubeconfig(&args.kubeconfig)?;
     let shutdown = Shutdown::new();
     let informers = Informers::new(client, shutdown.clone());
-    let config = config(&name, args.node_ip, args.cluster_cidr);
+    let config = proxy::Config::new(&name, args.node_ip, args.cluster_cidr);
     // Host ports come from the node's agent, which runs in another process.
     let host_ports = proxy::HostPorts::default();
     let running = proxy::run(config, informers, host_ports, shutdown.clone());
     until_interrupted(running, &shutdown).await.unwrap_or(Ok(())).context("service proxy stopped")
-}
-
-/// Configuration of the service proxy.
-pub(crate) fn config(name: &str, node_ip: Ipv4Addr, cluster_cidr: Ipv4Net) -> proxy::Config {
-    proxy::Config::new(name, node_ip, cluster_cidr)
 }
 
 /// Runs a component until it ends or a signal arrives; after a signal it gets time for a graceful shutdown. `None` if

@@ -1,6 +1,6 @@
 //! The nftables table of one node: applies changes of Services and commits them.
 
-use crate::conntrack_cleanup::{self, UdpEndpoints};
+use crate::conntrack_cleanup::delete_stale_flows;
 use crate::firewall;
 use crate::layout::{self, BalancingChain, REJECT_CHAIN};
 use crate::nft::{Batch, Element, Netfilter, Value, Verdict};
@@ -60,27 +60,12 @@ impl Dataplane {
             self.open_firewall();
         }
         self.chains.extend(new_chains);
-        self.delete_stale_flows(rules, &changes);
-        Ok(())
-    }
-
-    /// Deletes tracked UDP flows to endpoints that no longer exist.
-    fn delete_stale_flows(&mut self, rules: &BTreeMap<Owner, Rules>, changes: &Changes) {
-        if changes.is_empty() {
-            return;
-        }
-        let mut endpoints = UdpEndpoints::new();
-        for frontend in changes.delete.iter().filter_map(Key::udp_frontend) {
-            endpoints.entry(frontend).or_default();
-        }
-        for rules in rules.values() {
-            conntrack_cleanup::add_udp_endpoints(rules, &mut endpoints);
-        }
-        let deleted = conntrack_cleanup::delete_stale_flows(&mut self.netfilter, &endpoints);
+        let deleted = delete_stale_flows(&mut self.netfilter, rules, &changes, is_new_table);
         if let Err(error) = deleted {
             let error = stdx::chain(&error);
-            tracing::warn!(error, "failed to delete UDP flows to endpoints that no longer exist");
+            tracing::warn!(error, "failed to delete flows to endpoints that no longer exist");
         }
+        Ok(())
     }
 
     /// Replaces the table if it was deleted, for example because another program has flushed the

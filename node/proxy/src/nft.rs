@@ -12,7 +12,7 @@ mod message;
 
 pub(crate) use batch::{Batch, Element, SetSpec, Value};
 pub(crate) use chains::Chain;
-pub(crate) use conntrack::Flow;
+pub(crate) use conntrack::{Flow, Flows};
 pub(crate) use expr::{Expressions, Meta, Register};
 pub(crate) use message::Verdict;
 

@@ -38,13 +38,14 @@ impl Key {
         Self::new(set, [frontend.address.octets(), protocol, port(frontend.port)])
     }
 
-    /// Converts the key back to a UDP frontend; `None` for other keys.
-    pub(crate) fn udp_frontend(&self) -> Option<Frontend> {
-        let [a, b, c, d, protocol, _, _, _, high, low, ..] = self.bytes;
+    /// Converts the key back to a frontend; `None` for other keys.
+    pub(crate) fn as_frontend(&self) -> Option<Frontend> {
+        let [a, b, c, d, number, _, _, _, high, low, ..] = self.bytes;
         let frontends = [Set::Services, Set::InternalServices, Set::NoEndpointServices];
-        let is_udp = frontends.contains(&self.set) && protocol == Protocol::Udp as u8;
+        let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
+        let protocol = protocols.into_iter().find(|protocol| *protocol as u8 == number)?;
         let (address, port) = ([a, b, c, d].into(), u16::from_be_bytes([high, low]));
-        is_udp.then_some(Frontend { address, protocol: Protocol::Udp, port })
+        frontends.contains(&self.set).then_some(Frontend { address, protocol, port })
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {

@@ -11,7 +11,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::process::Command;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ pub(crate) fn config() -> Config {
 }
 
 /// Rules of a Service with these endpoints (address and node).
-fn rules(spec: serde_json::Value, endpoints: &[(&str, &str)]) -> Rules {
+pub(crate) fn rules(spec: serde_json::Value, endpoints: &[(&str, &str)]) -> Rules {
     let service: Service = serde_json::from_value(json!({"metadata": {}, "spec": spec})).unwrap();
     let endpoints: Vec<_> =
         endpoints.iter().map(|(ip, node)| json!({"addresses": [ip], "nodeName": node})).collect();
@@ -83,12 +83,12 @@ fn rules(spec: serde_json::Value, endpoints: &[(&str, &str)]) -> Rules {
     plan::service_rules(&service, &[Arc::new(slice)], plan::Place { node: "n1", zone: "" })
 }
 
-fn apply(dataplane: &mut Dataplane, service: &str, rules: Rules) {
+pub(crate) fn apply(dataplane: &mut Dataplane, service: &str, rules: Rules) {
     dataplane.apply(&BTreeMap::from([(Owner::Service(service.into()), rules)])).unwrap();
 }
 
 /// Creates a node with two endpoints.
-fn node() -> Dataplane {
+pub(crate) fn node() -> Dataplane {
     node_addresses();
     Dataplane::open(config()).unwrap()
 }
@@ -110,9 +110,9 @@ pub(crate) fn node_addresses() {
     backend("10.244.0.2:8080", "two");
 }
 
-const BOTH: [(&str, &str); 2] = [("10.244.0.1", "n1"), ("10.244.0.2", "n2")];
+pub(crate) const BOTH: [(&str, &str); 2] = [("10.244.0.1", "n1"), ("10.244.0.2", "n2")];
 
-fn web_service() -> serde_json::Value {
+pub(crate) fn web_service() -> serde_json::Value {
     json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]})
 }
 
@@ -276,65 +276,6 @@ fn frontends_of_a_service_without_endpoints_reject_connections() {
         for address in ["192.168.9.1:30080", "192.0.2.7:80"] {
             let error = within(&client, || error(address));
             assert_eq!(error, ErrorKind::ConnectionRefused, "{address}");
-        }
-    });
-}
-
-/// Starts a UDP server that responds with its name.
-fn udp_backend(address: &str, name: &'static str) {
-    let socket = UdpSocket::bind(address).unwrap();
-    std::thread::spawn(move || {
-        let mut buffer = [0; 64];
-        while let Ok((_, peer)) = socket.recv_from(&mut buffer) {
-            let _ = socket.send_to(name.as_bytes(), peer);
-        }
-    });
-}
-
-#[test]
-fn udp_flows_leave_a_removed_endpoint_and_keep_an_existing_one() {
-    in_namespace(|| {
-        let mut dataplane = node();
-        udp_backend("10.244.0.1:8080", "one");
-        udp_backend("10.244.0.2:8080", "two");
-        let spec = json!({"clusterIP": "10.96.0.10", "ports": [{"port": 53, "protocol": "UDP"}]});
-        let with = |endpoints: &[(&str, &str)]| {
-            let endpoints: Vec<_> = endpoints
-                .iter()
-                .map(|(ip, node)| json!({"addresses": [ip], "nodeName": node}))
-                .collect();
-            let slice: EndpointSlice = serde_json::from_value(json!({"metadata": {},
-                "addressType": "IPv4", "endpoints": endpoints,
-                "ports": [{"name": "", "port": 8080, "protocol": "UDP"}]}))
-            .unwrap();
-            let service = json!({"metadata": {}, "spec": spec});
-            let service: Service = serde_json::from_value(service).unwrap();
-            plan::service_rules(&service, &[Arc::new(slice)], plan::Place { node: "n1", zone: "" })
-        };
-        let client = UdpSocket::bind("0.0.0.0:0").unwrap();
-        client.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-        client.connect("10.96.0.10:53").unwrap();
-        let request = || {
-            client.send(b"who")?;
-            let mut buffer = [0; 64];
-            let length = client.recv(&mut buffer)?;
-            std::io::Result::Ok(String::from_utf8_lossy(&buffer[..length]).into_owned())
-        };
-        apply(&mut dataplane, "default/dns", with(&BOTH[..1]));
-        assert_eq!(request().unwrap(), "one");
-        // The same socket, whose packets the kernel would otherwise send to the old endpoint
-        // forever.
-        apply(&mut dataplane, "default/dns", with(&BOTH[1..]));
-        assert_eq!(request().unwrap(), "two");
-        apply(&mut dataplane, "default/dns", with(&[]));
-        assert!(request().is_err());
-        apply(&mut dataplane, "default/dns", with(&BOTH[..1]));
-        // The socket may report the earlier ICMP error once more.
-        assert_eq!(request().or_else(|_| request()).unwrap(), "one");
-        // Flows to existing endpoints are kept.
-        apply(&mut dataplane, "default/dns", with(&BOTH));
-        for _ in 0..20 {
-            assert_eq!(request().unwrap(), "one");
         }
     });
 }

@@ -1,5 +1,4 @@
-//! Connection tracking: flows to a Service keep their endpoint, even if it no longer exists. TCP
-//! clients notice and reconnect, but UDP flows have to be deleted.
+//! Connection tracking: lists and deletes flows.
 
 use super::message::{Message, attribute};
 use super::{
@@ -16,6 +15,21 @@ const IPCTNL_MSG_CT_DELETE: u16 = 1 << 8 | 2;
 const CTA_TUPLE_ORIG: u16 = 1;
 /// Attribute with addresses and ports of the reply direction.
 const CTA_TUPLE_REPLY: u16 = 2;
+/// Attribute with the status bits of a flow.
+const CTA_STATUS: u16 = 3;
+/// Attribute of a request: the status bits that must be as in `CTA_STATUS`.
+const CTA_STATUS_MASK: u16 = 26;
+/// Status bit: a packet was seen in the reply direction.
+const IPS_SEEN_REPLY: u32 = 1 << 1;
+
+/// Selection of flows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Flows {
+    All,
+    /// Flows without a packet in the reply direction.
+    Unreplied,
+}
+
 /// Address and port.
 pub(crate) type AddressAndPort = (Ipv4Addr, u16);
 
@@ -27,19 +41,27 @@ pub(crate) struct Flow {
     pub(crate) destination: AddressAndPort,
     /// Source of the replies.
     pub(crate) reply_source: AddressAndPort,
+    has_reply: bool,
     /// Original direction as encoded by the kernel, which identifies the flow.
     original: Vec<u8>,
 }
 
 impl Netfilter {
-    /// Lists all flows of a protocol.
-    pub(crate) fn flows(&mut self, protocol: u8) -> Result<Vec<Flow>, Error> {
+    /// Lists flows of a protocol.
+    pub(crate) fn flows(&mut self, protocol: u8, which: Flows) -> Result<Vec<Flow>, Error> {
         let sequence = self.next_sequence();
         let flags = NLM_F_REQUEST | NLM_F_DUMP;
-        let request = serialize(IPCTNL_MSG_CT_GET, flags, sequence, &[]);
+        let mut filter = Message::new();
+        if which == Flows::Unreplied {
+            filter.u32(CTA_STATUS, 0).u32(CTA_STATUS_MASK, IPS_SEEN_REPLY);
+        }
+        let request = serialize(IPCTNL_MSG_CT_GET, flags, sequence, filter.bytes());
+        // Kernels before 5.15 ignore the filter.
+        let is_selected =
+            |flow: &Flow| flow.protocol == protocol && (which == Flows::All || !flow.has_reply);
         let mut flows = Vec::new();
         self.dump(&request, sequence, "list connections", |message| {
-            flows.extend(parse_flow(message).filter(|flow| flow.protocol == protocol));
+            flows.extend(parse_flow(message).filter(is_selected));
         })?;
         Ok(flows)
     }
@@ -94,7 +116,9 @@ fn parse_flow(message: &[u8]) -> Option<Flow> {
     let protocol = *attribute(attribute(original, 2)?, 1)?.first()?;
     let destination = (address(original, 2)?, port(original, 3)?);
     let reply_source = (address(reply, 1)?, port(reply, 2)?);
-    Some(Flow { protocol, destination, reply_source, original: original.to_vec() })
+    let status = u32::from_be_bytes(attribute(attributes, CTA_STATUS)?.try_into().ok()?);
+    let has_reply = status & IPS_SEEN_REPLY != 0;
+    Some(Flow { protocol, destination, reply_source, has_reply, original: original.to_vec() })
 }
 
 /// An address of a tuple: 1 is the source, 2 the destination.
