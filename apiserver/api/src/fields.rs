@@ -4,28 +4,52 @@
 //! `~0` for a tilde. Keys that users choose, such as those of labels and resource lists, may begin with a slash:
 //! [`entry`] takes them literally.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 
-fn find<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
-    if path.is_empty() || path.starts_with('/') { object.pointer(path) } else { object.get(path) }
+/// The value at a path. Unlike [`Value::pointer`], it allocates nothing.
+pub fn find<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
+    if !path.starts_with('/') {
+        return if path.is_empty() { Some(object) } else { object.get(path) };
+    }
+    steps(path).try_fold(object, |value, step| match value {
+        Value::Object(map) => map.get(&*step),
+        Value::Array(items) => items.get(index(&step)?),
+        _ => None,
+    })
 }
 
 fn find_mut<'a>(object: &'a mut Value, path: &str) -> Option<&'a mut Value> {
-    if path.is_empty() || path.starts_with('/') {
-        object.pointer_mut(path)
-    } else {
-        object.get_mut(path)
+    if !path.starts_with('/') {
+        return if path.is_empty() { Some(object) } else { object.get_mut(path) };
     }
+    steps(path).try_fold(object, |value, step| match value {
+        Value::Object(map) => map.get_mut(&*step),
+        Value::Array(items) => items.get_mut(index(&step)?),
+        _ => None,
+    })
 }
 
 /// Splits a path into its steps.
-fn steps(path: &str) -> impl Iterator<Item = String> {
-    path.strip_prefix('/').unwrap_or(path).split('/').map(unescaped)
+fn steps(path: &str) -> impl Iterator<Item = Cow<'_, str>> {
+    // Steps are short: comparing each character is faster than a search.
+    path.strip_prefix('/').unwrap_or(path).split(['/']).map(unescaped)
+}
+
+/// Parses the index of an item, which has no sign and no leading zeros.
+fn index(step: &str) -> Option<usize> {
+    let is_plain = step == "0" || !step.starts_with(['+', '0']);
+    step.parse().ok().filter(|_| is_plain)
 }
 
 /// Decodes the escape sequences of a step of a JSON pointer.
-pub(crate) fn unescaped(step: &str) -> String {
-    step.replace("~1", "/").replace("~0", "~")
+pub(crate) fn unescaped(step: &str) -> Cow<'_, str> {
+    if step.bytes().any(|byte| byte == b'~') {
+        step.replace("~1", "/").replace("~0", "~").into()
+    } else {
+        step.into()
+    }
 }
 
 /// The value at a path; null when it is missing.
@@ -149,12 +173,13 @@ pub fn set(object: &mut Value, path: &str, value: impl Into<Value>) {
 /// Removes a field and returns it.
 pub fn remove(object: &mut Value, path: &str) -> Option<Value> {
     let (parent, key) = path.rsplit_once('/').unwrap_or(("", path));
-    object.pointer_mut(parent)?.as_object_mut()?.remove(&unescaped(key))
+    find_mut(object, parent)?.as_object_mut()?.remove(&*unescaped(key))
 }
 
 /// Copies a field from another object; removes it when it is missing there.
 pub fn copy(object: &mut Value, from: &Value, path: &str) {
     match find(from, path) {
+        Some(value) if find(object, path) == Some(value) => {}
         Some(value) => set(object, path, value.clone()),
         None => {
             remove(object, path);

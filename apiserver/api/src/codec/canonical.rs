@@ -20,8 +20,8 @@ pub fn canonicalize(ty: Ty<'_>, value: Value) -> Result<Value, Error> {
 fn null_empty(ty: Ty<'_>, value: &mut Value) {
     match (ty.node(), value) {
         (Node::Struct(s), Value::Object(map)) => {
-            for field in &s.fields {
-                let Some(found) = map.get_mut(field.json.as_ref()) else { continue };
+            for (name, found) in map.iter_mut().filter(|(_, v)| v.is_object() || v.is_array()) {
+                let Some(field) = s.field(name) else { continue };
                 let under = ty.at(field.ty);
                 let is_collection = matches!(under.node(), Node::List(_) | Node::Map(_));
                 let kept = field.pointer || field.omit != Omit::Never || !is_empty(under, found);

@@ -10,6 +10,7 @@ mod depth;
 mod discovery;
 mod doc;
 mod error;
+mod in_place;
 mod json;
 mod openapi_v2;
 mod peek;
@@ -33,10 +34,11 @@ pub use self::{
     content_type::ContentType,
     discovery::{encode_discovery, legacy_discovery_text},
     error::{Error, unknown_conversion, wrong_kind},
+    in_place::complete_in_place,
     openapi_v2::encode_openapi_v2,
     protobuf::{
         ListMessage, decode_envelope, decode_message, encode_message, encode_protobuf,
-        encode_unknown, encode_watch_event, message_from_json,
+        encode_unknown, encode_watch_event, envelope_around, message_from_json,
     },
     time::{canonical_micro_time, canonical_time},
     type_meta::TypeMeta,
@@ -44,6 +46,7 @@ pub use self::{
 };
 pub(crate) use self::{
     depth::{MAX_DEPTH, is_within},
+    in_place::is_regular,
     problems::MAX_PROBLEMS,
     typed::go_type,
 };

@@ -32,6 +32,15 @@ pub fn canonical_micro_time(text: &str) -> Result<Option<String>, String> {
     Ok((!at.is_zero()).then(|| at.micro_text()))
 }
 
+/// Whether a text is the canonical one of a `Time`, or of a `MicroTime` with `micro`.
+pub(super) fn is_canonical(text: &str, micro: bool) -> bool {
+    let layout = if micro { "0000-00-00T00:00:00.000000Z" } else { "0000-00-00T00:00:00Z" };
+    let fits = |(byte, of): (u8, u8)| byte == of || (of == b'0' && byte.is_ascii_digit());
+    text.len() == layout.len()
+        && text.bytes().zip(layout.bytes()).all(fits)
+        && parse(text, micro).is_ok_and(|at| !at.is_zero())
+}
+
 impl Instant {
     /// Whether this is Go's zero time.
     pub(super) fn is_zero(self) -> bool {

@@ -3,7 +3,7 @@
 //! Like Go's decoder, this one continues after a value of the wrong type and reports the first of them, but stops at an
 //! error of a type's own parser (time, quantity). It collects unknown and duplicate fields in body order.
 
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
@@ -12,6 +12,7 @@ use super::{
     depth::check_depth,
     doc::{Doc, number},
     error::Error,
+    in_place::complete_in_place,
     problems::{MAX_PROBLEMS, Problems},
     time::{canonical_micro_time, canonical_time},
 };
@@ -64,10 +65,13 @@ impl Decoded {
 /// parsing; they come first.
 pub fn decode(
     ty: Ty<'_>,
-    value: Value,
+    mut value: Value,
     problems: Vec<String>,
     strictness: Strictness,
 ) -> Result<Decoded, Error> {
+    if problems.is_empty() && complete_in_place(ty, &mut value) {
+        return Ok(Decoded::new(value, Vec::new()));
+    }
     decode_doc(ty, Doc::from_value(value), problems, strictness)
 }
 
@@ -289,7 +293,7 @@ impl<'t> Decoder<'t> {
         let length = self.path.len();
         for (i, doc) in items.into_iter().enumerate() {
             if self.reports_problems {
-                self.path.push_str(&format!("[{i}]"));
+                _ = write!(self.path, "[{i}]");
             }
             let value = self.below(&i, elem, doc)?;
             out.push(if value.is_null() { zero(elem) } else { value });

@@ -28,9 +28,14 @@ pub(super) fn put_int(out: &mut Vec<u8>, number: u32, n: i64) {
 
 /// Appends a length-delimited field.
 pub(super) fn put_bytes(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    put_key(out, number, BYTES);
-    put_varint(out, bytes.len() as u64);
+    put_length(out, number, bytes.len());
     out.extend_from_slice(bytes);
+}
+
+/// Appends the start of a length-delimited field.
+pub(super) fn put_length(out: &mut Vec<u8>, number: u32, length: usize) {
+    put_key(out, number, BYTES);
+    put_varint(out, length as u64);
 }
 
 /// The value of a field.

@@ -32,48 +32,52 @@ pub fn zero(ty: Ty<'_>) -> Value {
 
 /// Removes the fields of a decoded struct that Go omits, and adds those that it always encodes.
 pub(crate) fn complete_struct(ty: Ty<'_>, s: &Struct, mut fields: Map<String, Value>) -> Value {
-    if s.unknown == Unknown::Preserve {
-        for field in &s.fields {
-            if let Some(value) = fields.remove(field.json.as_ref())
-                && let Some(value) = encoded(field, ty.at(field.ty), value)
-            {
-                fields.insert(field.json.clone().into_owned(), value);
-            }
-        }
-        return Value::Object(fields);
-    }
-    let mut out = Map::new();
-    for field in &s.fields {
-        let value = fields.remove(field.json.as_ref()).unwrap_or(Value::Null);
-        if let Some(value) = encoded(field, ty.at(field.ty), value) {
-            out.insert(field.json.clone().into_owned(), value);
-        }
-    }
-    Value::Object(out)
+    complete_fields(ty, s, &mut fields);
+    Value::Object(fields)
 }
 
-/// The value that Go encodes for a field; `None` if it omits the field. A null `value` is nil or zero.
-fn encoded(field: &Field, ty: Ty<'_>, value: Value) -> Option<Value> {
-    if value.is_null() {
-        if field.nullable {
-            return Some(Value::Null);
+/// [`complete_struct`] in place.
+pub(crate) fn complete_fields(ty: Ty<'_>, s: &Struct, fields: &mut Map<String, Value>) {
+    let preserves = s.unknown == Unknown::Preserve;
+    fields.retain(|name, value| match s.field(name) {
+        Some(field) => is_encoded(field, ty.at(field.ty), value),
+        None => preserves,
+    });
+    if preserves {
+        return;
+    }
+    for field in s.fields.iter().filter(|field| is_always_encoded(field, ty.at(field.ty))) {
+        if !fields.contains_key(field.json.as_ref()) {
+            fields.insert(field.json.to_string(), encoded_null(field, ty.at(field.ty)));
         }
-        let is_nil = field.pointer
-            || matches!(
-                ty.node(),
-                Node::List(_) | Node::Map(_) | Node::Scalar(Scalar::Bytes | Scalar::Any)
-            );
-        return match (is_nil, field.omit) {
-            (true, Omit::Never) => Some(Value::Null),
-            (true, _) | (false, Omit::Zero) => None,
-            (false, Omit::Empty) if is_plain(ty) => None,
-            (false, Omit::Empty | Omit::Never) => Some(zero(ty)),
-        };
     }
-    if field.omit == Omit::Empty && !field.pointer && is_empty(ty, &value) {
-        return None;
+}
+
+/// Whether Go encodes a field with this value. A null `value` is nil or zero, and is replaced by its encoding.
+fn is_encoded(field: &Field, ty: Ty<'_>, value: &mut Value) -> bool {
+    if !value.is_null() {
+        return field.omit != Omit::Empty || field.pointer || !is_empty(ty, value);
     }
-    Some(value)
+    let is_encoded = is_always_encoded(field, ty);
+    if is_encoded {
+        *value = encoded_null(field, ty);
+    }
+    is_encoded
+}
+
+/// Whether Go encodes a field that is nil or zero.
+fn is_always_encoded(field: &Field, ty: Ty<'_>) -> bool {
+    field.nullable
+        || match field.omit {
+            Omit::Never => true,
+            Omit::Zero => false,
+            Omit::Empty => !field.pointer && !is_plain(ty),
+        }
+}
+
+/// Encoding of a field that is nil or zero.
+fn encoded_null(field: &Field, ty: Ty<'_>) -> Value {
+    if field.nullable || field.pointer { Value::Null } else { zero(ty) }
 }
 
 /// Whether `omitempty` has an effect on a type: it has none on structs.

@@ -30,7 +30,7 @@ pub use self::{
     },
 };
 
-pub(crate) use self::encoding::{complete_struct, is_empty};
+pub(crate) use self::encoding::{complete_fields, complete_struct, is_empty};
 
 static FACTS: &[u8] = include_bytes!("facts.json.gz");
 

@@ -1,6 +1,6 @@
 //! [`Apply`]: one server-side apply. The rules are described in the [parent module](super).
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, mem};
 
 use serde_json::Value;
 
@@ -114,7 +114,7 @@ impl Apply<'_> {
         };
         let last = managed.0.get(&manager).cloned();
         let merged = merge(shape, live, config);
-        let set = self.reset_fields.remove_from(&field_set(shape, config));
+        let set = self.reset_fields.remove_from(field_set(shape, config));
         let time = last.as_ref().and_then(|owned| owned.time.clone());
         let owned = Owned { set, api_version: self.api_version.to_owned(), time };
         managed.0.insert(manager.clone(), owned);
@@ -135,7 +135,7 @@ impl Apply<'_> {
         }
         remove_changed(&mut managed, Some(&manager), &changes);
         if let Some(owned) = managed.0.get_mut(&manager) {
-            owned.set = without_metadata(&owned.set);
+            owned.set = without_metadata(mem::take(&mut owned.set));
         }
         managed.drop_empty();
         // The time changes only with the object, not with its owners.
@@ -150,7 +150,12 @@ impl Apply<'_> {
     /// Removes fields that the manager applied before, if no manager owns them now. Each set of fields is used in its
     /// own version. `None` if nothing was applied before, or in a version that no longer exists.
     fn prune(&self, merged: &Value, managed: &ManagedFields, last: &Owned) -> Option<Value> {
-        if last.set.is_empty() {
+        // Most applies repeat all fields of the previous one.
+        let keeps_all = |owned: &Owned| {
+            owned.api_version == last.api_version
+                && last.set.clone().difference(&owned.set).is_empty()
+        };
+        if last.set.is_empty() || managed.0.values().any(keeps_all) {
             return None;
         }
         let fields_of = |shape, object: &Value| with_named_fields(shape, &field_set(shape, object));
@@ -168,7 +173,7 @@ impl Apply<'_> {
         let mut by_version = BTreeMap::<&str, Set>::new();
         for owned in managed.0.values() {
             let all = by_version.entry(&owned.api_version).or_default();
-            *all = all.union(&owned.set);
+            *all = mem::take(all).union(&owned.set);
         }
         let first = by_version.remove_entry(last.api_version.as_str());
         for (version, owned) in first.into_iter().chain(by_version) {

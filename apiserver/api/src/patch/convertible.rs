@@ -11,6 +11,10 @@ use crate::{
 
 /// Returns the error about the first value that has the wrong type for its field.
 pub fn convertible(ty: Ty<'_>, value: &Value) -> Result<(), String> {
+    if codec::is_regular(ty, value) { Ok(()) } else { check(ty, value) }
+}
+
+fn check(ty: Ty<'_>, value: &Value) -> Result<(), String> {
     if value.is_null() {
         return Ok(());
     }
@@ -20,19 +24,17 @@ pub fn convertible(ty: Ty<'_>, value: &Value) -> Result<(), String> {
                 let mut known = declared_fields(ty)
                     .into_iter()
                     .filter_map(|field| Some((ty.at(field.ty), map.get(field.json.as_ref())?)));
-                known.try_for_each(|(ty, value)| convertible(ty, value))
+                known.try_for_each(|(ty, value)| check(ty, value))
             }
             other => Err(format!("cannot restore struct from: {}", go_kind(other))),
         },
         Node::List(list) => match value {
-            Value::Array(items) => {
-                items.iter().try_for_each(|item| convertible(ty.at(list.elem), item))
-            }
+            Value::Array(items) => items.iter().try_for_each(|item| check(ty.at(list.elem), item)),
             other => Err(format!("cannot restore slice from {}", go_kind(other))),
         },
         Node::Map(map) => match value {
             Value::Object(fields) => {
-                fields.values().try_for_each(|field| convertible(ty.at(map.value), field))
+                fields.values().try_for_each(|field| check(ty.at(map.value), field))
             }
             other => Err(format!("cannot restore map from {}", go_kind(other))),
         },

@@ -5,10 +5,9 @@
 //! has children, or both: `{"f:data": {".": {}, "f:k": {}}}` contains `.data` and `.data.k`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::fmt;
+use std::{fmt, mem};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::go_text::quoted;
 
@@ -32,9 +31,9 @@ pub struct Literal(pub Value);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Path(pub Vec<Element>);
 
-/// A set of paths.
+/// A set of paths. Its nodes are sorted by element, and none is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Set(BTreeMap<Element, Node>);
+pub struct Set(Vec<(Element, Node)>);
 
 /// A node of a set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,8 +45,33 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.is_member && self.children.is_empty()
+    }
+
+    /// Adds the paths of another node.
+    pub(crate) fn extend(&mut self, other: &Node) {
+        self.is_member |= other.is_member;
+        self.children = mem::take(&mut self.children).union(&other.children);
+    }
+}
+
+/// Collects nodes in any order. Those of the same element are united.
+impl FromIterator<(Element, Node)> for Set {
+    fn from_iter<I: IntoIterator<Item = (Element, Node)>>(nodes: I) -> Self {
+        let mut nodes: Vec<_> = nodes.into_iter().collect();
+        nodes.retain(|(_, node)| !node.is_empty());
+        if !nodes.is_sorted_by(|(one, _), (next, _)| one < next) {
+            nodes.sort_by(|(one, _), (other, _)| one.cmp(other));
+            nodes.dedup_by(|(element, node), (kept_element, kept)| {
+                let is_repeated = element == kept_element;
+                if is_repeated {
+                    kept.extend(node);
+                }
+                is_repeated
+            });
+        }
+        Self(nodes)
     }
 }
 
@@ -56,10 +80,22 @@ impl Set {
         self.0.is_empty()
     }
 
-    /// Adds a path. The empty path is ignored.
+    fn search(&self, element: &Element) -> Result<usize, usize> {
+        self.0.binary_search_by(|(own, _)| own.cmp(element))
+    }
+
+    fn get(&self, element: &Element) -> Option<&Node> {
+        self.search(element).ok().map(|at| &self.0[at].1)
+    }
+
+    /// Adds a path. The empty path is ignored. Collect large sets instead: this moves the following nodes.
     pub(crate) fn insert(&mut self, path: &[Element]) {
         let Some((first, rest)) = path.split_first() else { return };
-        let node = self.0.entry(first.clone()).or_default();
+        let at = self.search(first).unwrap_or_else(|at| {
+            self.0.insert(at, (first.clone(), Node::default()));
+            at
+        });
+        let node = &mut self.0[at].1;
         if rest.is_empty() {
             node.is_member = true;
         } else {
@@ -76,88 +112,68 @@ impl Set {
 
     /// Whether the path of this one element belongs to the set.
     pub(crate) fn has(&self, element: &Element) -> bool {
-        self.0.get(element).is_some_and(|node| node.is_member)
+        self.get(element).is_some_and(|node| node.is_member)
     }
 
     /// The paths after an element; `None` if there are none.
     pub(crate) fn child(&self, element: &Element) -> Option<&Set> {
-        self.0.get(element).map(|node| &node.children).filter(|set| !set.is_empty())
+        self.get(element).map(|node| &node.children).filter(|set| !set.is_empty())
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (&Element, &Node)> {
-        self.0.iter()
-    }
-
-    /// Inserts a node unless it is empty.
-    pub(crate) fn insert_node(&mut self, element: Element, node: Node) {
-        if !node.is_empty() {
-            self.0.insert(element, node);
-        }
+        self.0.iter().map(|(element, node)| (element, node))
     }
 
     /// Paths that are in either set.
     #[must_use]
-    pub(crate) fn union(&self, other: &Set) -> Set {
-        let mut out = self.clone();
-        out.extend(other);
-        out
-    }
-
-    fn extend(&mut self, other: &Set) {
+    pub(crate) fn union(mut self, other: &Set) -> Set {
+        let mut added = Vec::new();
         for (element, node) in &other.0 {
-            let own = self.0.entry(element.clone()).or_default();
-            own.is_member |= node.is_member;
-            own.children.extend(&node.children);
+            match self.search(element) {
+                Ok(at) => self.0[at].1.extend(node),
+                Err(_) => added.push((element.clone(), node.clone())),
+            }
         }
+        if added.is_empty() { self } else { self.0.into_iter().chain(added).collect() }
     }
 
     /// Paths that are in both sets.
     #[must_use]
     pub(crate) fn intersection(&self, other: &Set) -> Set {
-        let mut out = Set::default();
-        for (element, node) in &self.0 {
-            if let Some(other) = other.0.get(element) {
-                let is_member = node.is_member && other.is_member;
-                let children = node.children.intersection(&other.children);
-                out.insert_node(element.clone(), Node { is_member, children });
-            }
-        }
-        out
+        let both = self.0.iter().filter_map(|(element, node)| {
+            let other = other.get(element)?;
+            let is_member = node.is_member && other.is_member;
+            let children = node.children.intersection(&other.children);
+            Some((element.clone(), Node { is_member, children }))
+        });
+        both.collect()
     }
 
     /// Paths that are not in the other set.
     #[must_use]
-    pub(crate) fn difference(&self, other: &Set) -> Set {
-        let mut out = Set::default();
-        for (element, node) in &self.0 {
-            let node = match other.0.get(element) {
-                None => node.clone(),
-                Some(other) => Node {
-                    is_member: node.is_member && !other.is_member,
-                    children: node.children.difference(&other.children),
-                },
-            };
-            out.insert_node(element.clone(), node);
-        }
-        out
+    pub(crate) fn difference(mut self, other: &Set) -> Set {
+        self.0.retain_mut(|(element, node)| {
+            if let Some(other) = other.get(element) {
+                node.is_member &= !other.is_member;
+                node.children = mem::take(&mut node.children).difference(&other.children);
+            }
+            !node.is_empty()
+        });
+        self
     }
 
     /// Paths that are neither in the other set nor below one of its paths.
     #[must_use]
-    pub(crate) fn without_branches(&self, other: &Set) -> Set {
-        let mut out = Set::default();
-        for (element, node) in &self.0 {
-            let node = match other.0.get(element) {
-                None => node.clone(),
-                Some(other) if other.is_member => continue,
-                Some(other) => Node {
-                    is_member: node.is_member,
-                    children: node.children.without_branches(&other.children),
-                },
-            };
-            out.insert_node(element.clone(), node);
-        }
-        out
+    pub(crate) fn without_branches(mut self, other: &Set) -> Set {
+        self.0.retain_mut(|(element, node)| match other.get(element) {
+            None => true,
+            Some(other) if other.is_member => false,
+            Some(other) => {
+                node.children = mem::take(&mut node.children).without_branches(&other.children);
+                !node.is_empty()
+            }
+        });
+        self
     }
 
     /// All paths. Those of a node come before longer ones.
@@ -182,44 +198,42 @@ impl Set {
 
     /// Encodes the set as `FieldsV1`.
     pub(crate) fn to_value(&self) -> Value {
+        Value::Object(self.to_map())
+    }
+
+    fn to_map(&self) -> Map<String, Value> {
         let mut map = Map::new();
         for (element, node) in &self.0 {
-            let mut value = node.children.to_value();
-            if node.is_member
-                && !node.children.is_empty()
-                && let Some(value) = value.as_object_mut()
-            {
-                value.insert(".".to_owned(), json!({}));
+            let mut children = node.children.to_map();
+            if node.is_member && !children.is_empty() {
+                children.insert(".".to_owned(), Value::Object(Map::new()));
             }
-            map.insert(element.encode(), value);
+            map.insert(element.encode(), Value::Object(children));
         }
-        Value::Object(map)
+        map
     }
 
     /// Decodes a set from `FieldsV1`; `None` if it is malformed.
     pub(crate) fn from_value(value: &Value) -> Option<Set> {
-        let mut out = Set::default();
-        for (key, value) in value.as_object()? {
-            if key == "." {
-                continue;
-            }
+        let fields = value.as_object()?;
+        let mut nodes = Vec::with_capacity(fields.len());
+        for (key, value) in fields.iter().filter(|(key, _)| *key != ".") {
             let children = Set::from_value(value)?;
-            let has_dot = value.as_object().is_some_and(|map| map.contains_key("."));
-            let is_member = has_dot || children.is_empty();
-            out.insert_node(Element::decode(key)?, Node { is_member, children });
+            let is_member = children.is_empty() || value.get(".").is_some();
+            nodes.push((Element::decode(key)?, Node { is_member, children }));
         }
-        Some(out)
+        Some(nodes.into_iter().collect())
     }
 }
 
 impl Element {
     fn encode(&self) -> String {
         match self {
-            Self::Field(name) => format!("f:{name}"),
+            Self::Field(name) => ["f:", name].concat(),
             Self::Key(keys) => {
                 let map: Map<String, Value> =
                     keys.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
-                format!("k:{}", Value::Object(map))
+                ["k:", &serde_json::to_string(&map).unwrap_or_default()].concat()
             }
             Self::Value(value) => format!("v:{}", value.0),
             Self::Index(at) => format!("i:{at}"),
@@ -329,6 +343,7 @@ impl Eq for Literal {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn sets_are_unchanged_after_a_round_trip_through_fields_v1() {
@@ -356,8 +371,8 @@ mod tests {
     fn sets_subtract_single_paths_or_branches() {
         let all = Set::from_value(&json!({"f:a": {".": {}, "f:b": {}}, "f:c": {}})).expect("a set");
         let a = Set::from_value(&json!({"f:a": {}})).expect("a set");
-        assert_eq!(all.difference(&a).to_value(), json!({"f:a": {"f:b": {}}, "f:c": {}}));
-        assert_eq!(all.without_branches(&a).to_value(), json!({"f:c": {}}));
+        assert_eq!(all.clone().difference(&a).to_value(), json!({"f:a": {"f:b": {}}, "f:c": {}}));
+        assert_eq!(all.clone().without_branches(&a).to_value(), json!({"f:c": {}}));
         assert_eq!(all.intersection(&a).to_value(), json!({"f:a": {}}));
     }
 }

@@ -193,7 +193,7 @@ fn lookup<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, Error>
     let (parent, last) = path.rsplit_once('/').ok_or(Error::Unprocessable)?;
     let parent = object.pointer(parent).ok_or(Error::Unprocessable)?;
     match parent {
-        Value::Object(map) => Ok(map.get(&fields::unescaped(last))),
+        Value::Object(map) => Ok(map.get(&*fields::unescaped(last))),
         Value::Array(items) => {
             let at: usize = last.parse().map_err(|_| Error::Unprocessable)?;
             items.get(at).map(Some).ok_or(Error::Unprocessable)

@@ -173,7 +173,7 @@ impl ManagedFields {
             if let Some(owned) = self.0.remove(&manager)
                 && let Some(into) = self.0.get_mut(&combined)
             {
-                into.set = into.set.union(&owned.set);
+                into.set = owned.set.union(&into.set);
                 into.time = owned.time;
             }
             count -= 1;

@@ -1,6 +1,6 @@
 //! Changes of ownership: the rules that updates and server-side apply share.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem, sync::LazyLock};
 
 use serde_json::Value;
 
@@ -87,12 +87,13 @@ impl Changes {
 }
 
 /// Removes metadata without owners from a set.
-pub(super) fn without_metadata(set: &Set) -> Set {
-    let mut metadata = Set::default();
-    for path in WITHOUT_OWNER {
-        metadata.insert_fields(path);
-    }
-    set.difference(&metadata)
+pub(super) fn without_metadata(set: Set) -> Set {
+    static METADATA: LazyLock<Set> = LazyLock::new(|| {
+        let mut metadata = Set::default();
+        WITHOUT_OWNER.into_iter().for_each(|path| metadata.insert_fields(path));
+        metadata
+    });
+    set.difference(&METADATA)
 }
 
 /// Returns the fields of other managers that a write changes.
@@ -105,7 +106,10 @@ pub(super) fn conflicts(
     others
         .flat_map(|(manager, owned)| {
             let change = changes.in_version_of(owned);
-            let changed = owned.set.intersection(&change.modified.union(&change.added));
+            let changed = owned
+                .set
+                .intersection(&change.modified)
+                .union(&owned.set.intersection(&change.added));
             let manager = manager.describe();
             changed.paths().into_iter().map(move |path| Conflict { manager: manager.clone(), path })
         })
@@ -121,8 +125,8 @@ pub(super) fn remove_changed(
     for (manager, owned) in &mut managed.0 {
         if Some(manager) != writer {
             let change = changes.in_version_of(owned);
-            let changed = change.modified.union(&change.added).union(&change.removed);
-            owned.set = owned.set.difference(&changed);
+            let changed = [&change.modified, &change.added, &change.removed];
+            owned.set = changed.into_iter().fold(mem::take(&mut owned.set), Set::difference);
         }
     }
     managed.drop_empty();

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    field_path::Set,
+    field_path::{Element, Set},
     typed::{Comparison, Shape, compare},
 };
 
@@ -30,10 +30,10 @@ pub enum ResetFields {
 
 impl ResetFields {
     /// Removes reset fields from a set.
-    pub(super) fn remove_from(self, set: &Set) -> Set {
+    pub(super) fn remove_from(self, set: Set) -> Set {
         let mut reset = Set::default();
         match self {
-            Self::None => return set.clone(),
+            Self::None => return set,
             Self::Status => reset.insert_fields(&["status"]),
             Self::Spec => reset.insert_fields(&["spec"]),
             Self::Paths(paths) => paths.iter().for_each(|path| reset.insert_fields(path)),
@@ -47,7 +47,7 @@ impl ResetFields {
             }
             Self::AllButStatus => {
                 for (element, _) in set.nodes() {
-                    if element.to_string() != ".status" {
+                    if !matches!(element, Element::Field(name) if name == "status") {
                         reset.insert(std::slice::from_ref(element));
                     }
                 }
@@ -59,13 +59,10 @@ impl ResetFields {
     /// Compares two objects without reset fields.
     pub(super) fn compare(self, shape: Shape<'_>, old: &Value, new: &Value) -> Comparison {
         let all = compare(shape, old, new);
-        if self == Self::None {
-            return all;
-        }
         Comparison {
-            added: self.remove_from(&all.added),
-            modified: self.remove_from(&all.modified),
-            removed: self.remove_from(&all.removed),
+            added: self.remove_from(all.added),
+            modified: self.remove_from(all.modified),
+            removed: self.remove_from(all.removed),
         }
     }
 }

@@ -22,7 +22,8 @@ pub fn through_pointers<'a>(pointers: impl Iterator<Item = &'a str>) -> Set {
     let mut set = Set::default();
     for pointer in pointers {
         let keys = pointer.split('/').skip(1);
-        let path: Vec<Element> = keys.map(|key| Element::Field(unescaped(key))).collect();
+        let path: Vec<Element> =
+            keys.map(|key| Element::Field(unescaped(key).into_owned())).collect();
         for end in 1..path.len() {
             set.insert(&path[..end]);
         }

@@ -79,7 +79,7 @@ impl Update<'_> {
         };
         let changes = Changes::of(managed, write, old, new);
         remove_changed(managed, None, &changes);
-        let added = without_metadata(&changes.own.modified.union(&changes.own.added));
+        let added = without_metadata(changes.own.added.union(&changes.own.modified));
         if !added.is_empty() {
             let manager = Manager {
                 name: self.manager.to_owned(),
@@ -89,7 +89,7 @@ impl Update<'_> {
             };
             let kept = managed.0.remove(&manager).map(|owned| owned.set).unwrap_or_default();
             let owned = Owned {
-                set: added.union(&kept),
+                set: if kept.is_empty() { added } else { kept.union(&added) },
                 api_version: self.api_version.to_owned(),
                 time: Some(self.time.to_owned()),
             };

@@ -22,7 +22,7 @@ use crate::{
 
 /// Returns objects of a built-in kind as a Table, without the objects themselves. Ages are relative to `now`.
 pub fn table(resource: &Resource, objects: &[Value], now: Timestamp) -> Value {
-    let rows = objects.iter().map(|object| row(&Row { resource, object, now })).collect();
+    let rows = objects.iter().map(|object| row_of(resource, object, now)).collect();
     let mut table = with_rows(&resource.columns, rows);
     // Upstream's generic converter returns null for an empty list.
     let is_generic = resource.columns.iter().any(|column| column.name == "Created At");
@@ -32,11 +32,21 @@ pub fn table(resource: &Resource, objects: &[Value], now: Timestamp) -> Value {
     table
 }
 
+/// Whether rows are in another order than the objects of a list.
+pub fn is_sorted(resource: &Resource) -> bool {
+    kinds::definition(resource.gvk()).row_order.is_some()
+}
+
 /// Sorts the objects of a list in the order of their rows.
 pub fn sort(resource: &Resource, objects: &mut [Value]) {
     if let Some(order) = kinds::definition(resource.gvk()).row_order {
         objects.sort_by_cached_key(order);
     }
+}
+
+/// Returns the row of an object.
+pub fn row_of(resource: &Resource, object: &Value, now: Timestamp) -> Value {
+    row(&Row { resource, object, now })
 }
 
 /// Returns a Table with these rows: objects such as `{"cells": ["a", 1]}`.
@@ -48,8 +58,10 @@ pub fn with_rows(columns: &[Column], rows: Vec<Value>) -> Value {
                 "description": column.description, "priority": column.priority})
         })
         .collect();
-    json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {},
-        "columnDefinitions": columns, "rows": rows})
+    let mut table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": {}});
+    table["columnDefinitions"] = columns.into();
+    table["rows"] = rows.into();
+    table
 }
 
 fn row(row: &Row<'_>) -> Value {

@@ -2,6 +2,7 @@
 
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
+use serde_json::de::StrRead;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
@@ -13,9 +14,13 @@ use crate::facts::{Field, Member, Node, Scalar, Struct, Ty};
 /// Encodes an object, which must be canonical JSON, as a message without envelope.
 pub fn message_from_json(ty: Ty<'_>, json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     let mut encoder = Encoder::default();
-    let mut deserializer = serde_json::Deserializer::from_slice(json);
-    Single { encoder: &mut encoder, number: None, ty }.deserialize(&mut deserializer)?;
+    Single { encoder: &mut encoder, number: None, ty }.deserialize(&mut parser(json)?)?;
     Ok(encoder.out)
+}
+
+/// Checks UTF-8 once, instead of for every string.
+fn parser(json: &[u8]) -> Result<serde_json::Deserializer<StrRead<'_>>, serde_json::Error> {
+    str::from_utf8(json).map(serde_json::Deserializer::from_str).map_err(Error::custom)
 }
 
 /// Encodes a list of objects, each from JSON text.
@@ -37,7 +42,14 @@ impl<'t> ListMessage<'t> {
     pub fn push(&mut self, json: &[u8]) -> Result<(), serde_json::Error> {
         let Some((number, ty)) = self.items else { return Ok(()) };
         let item = Single { encoder: &mut self.encoder, number: Some(number), ty };
-        item.deserialize(&mut serde_json::Deserializer::from_slice(json)).map(drop)
+        item.deserialize(&mut parser(json)?).map(drop)
+    }
+
+    /// Removes and returns the part of the message that is encoded so far.
+    pub fn take(&mut self) -> Vec<u8> {
+        let part = self.encoder.out.to_vec();
+        self.encoder.out.clear();
+        part
     }
 
     /// The message without envelope.

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{
     error::Error,
     type_meta::TypeMeta,
-    wire::{Reader, put_bytes},
+    wire::{Reader, put_bytes, put_length},
 };
 use crate::facts::Ty;
 
@@ -42,15 +42,21 @@ pub fn encode_protobuf(ty: Ty<'_>, object: &Value) -> Vec<u8> {
 
 /// Encodes the envelope of an encoded message.
 pub fn encode_unknown(meta: &TypeMeta, raw: &[u8]) -> Vec<u8> {
+    let (before, after) = envelope_around(meta, raw.len());
+    [&before, raw, &after].concat()
+}
+
+/// The parts of an envelope before and after a message of this length.
+pub fn envelope_around(meta: &TypeMeta, length: usize) -> (Vec<u8>, Vec<u8>) {
     let mut type_meta = Vec::new();
     put_bytes(&mut type_meta, 1, meta.api_version.as_bytes());
     put_bytes(&mut type_meta, 2, meta.kind.as_bytes());
-    let mut out = MAGIC.to_vec();
-    put_bytes(&mut out, 1, &type_meta);
-    put_bytes(&mut out, 2, raw);
-    put_bytes(&mut out, 3, b"");
-    put_bytes(&mut out, 4, b"");
-    out
+    let (mut before, mut after) = (MAGIC.to_vec(), Vec::new());
+    put_bytes(&mut before, 1, &type_meta);
+    put_length(&mut before, 2, length);
+    put_bytes(&mut after, 3, b"");
+    put_bytes(&mut after, 4, b"");
+    (before, after)
 }
 
 /// Encodes a watch event for an object that is already in its envelope. The caller writes the event's length before it

@@ -57,14 +57,13 @@ fn fields_without(form: MapForm<'_>, fields: &Map<String, Value>, paths: &Set) -
 
 /// Adds to a set the fields on its paths that their types know.
 pub(crate) fn with_named_fields(shape: Shape<'_>, set: &Set) -> Set {
-    let mut out = Set::default();
-    for (element, node) in set.nodes() {
+    let nodes = set.nodes().map(|(element, node)| {
         let (is_named, below) = step(shape, element);
         let is_member = node.is_member || (is_named && !node.children.is_empty());
         let children = with_named_fields(below, &node.children);
-        out.insert_node(element.clone(), Node { is_member, children });
-    }
-    out
+        (element.clone(), Node { is_member, children })
+    });
+    nodes.collect()
 }
 
 /// Whether an element is a known field, and the merge rules of its value.
