@@ -259,7 +259,8 @@ where
     let stream =
         CoalescedWrites::new(ProtocolTimeout::new(stream, REQUEST_HEAD_TIMEOUT), pending.clone());
     let service = service_fn(move |request| {
-        let response = service(peer.clone(), request);
+        // In a box: hyper and Tokio would move all its bytes several times, and keep them for a streamed body.
+        let response = Box::pin(service(peer.clone(), request));
         let one = pending.add();
         async move {
             let response = response.await;

@@ -40,6 +40,11 @@ impl Handle {
         Ok(self.range_page(&request, true, self.inner.read_memory.reserve()).await?.0)
     }
 
+    /// [`range`](Self::range) whose cost doesn't depend on the keys beyond the limit: they are not counted.
+    pub async fn range_uncounted(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        Ok(self.range_page(&request, false, self.inner.read_memory.reserve()).await?.0)
+    }
+
     /// [`range`](Self::range) with a given memory reservation, which is returned with the response.
     /// Without `count_all`, keys beyond the limit are not counted.
     pub(crate) async fn range_page(

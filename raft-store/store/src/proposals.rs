@@ -57,21 +57,36 @@ impl Proposer {
 
     /// Proposes a request with the permissions of `identity`; returns once this member has applied
     /// it.
-    pub(crate) async fn propose_as(
+    pub(crate) fn propose_as(
         &self,
         identity: &Identity,
         request: InternalRaftRequest,
-    ) -> Result<Applied, Error> {
+    ) -> impl Future<Output = Result<Applied, Error>> {
+        // Encoded at once, so that the future doesn't contain the large request.
+        let proposal = self.register(identity, request);
+        async move { self.commit(proposal?).await }
+    }
+
+    fn register(
+        &self,
+        identity: &Identity,
+        request: InternalRaftRequest,
+    ) -> Result<Proposal<'_>, Error> {
         if self.machine.is_fenced() {
             return Err(Error::Corrupt);
         }
         let pending = &self.machine.pending;
-        let (id, mut result) = pending.register()?;
-        let _registered = Registered { pending, id };
+        let (id, result) = pending.register()?;
+        let registered = Registered { pending, id };
         let payload = encode(request, identity, id);
         if payload.len() > self.max_request_bytes {
             return Err(Error::RequestTooLarge);
         }
+        Ok(Proposal { payload, result, registered })
+    }
+
+    async fn commit(&self, proposal: Proposal<'_>) -> Result<Applied, Error> {
+        let Proposal { payload, mut result, registered: _registered } = proposal;
         loop {
             let proposed = tokio::select! {
                 biased;
@@ -130,6 +145,13 @@ impl Proposer {
 fn encode(mut request: InternalRaftRequest, identity: &Identity, id: u64) -> Bytes {
     request.header = Some(identity.header(id));
     request.encode_to_vec().into()
+}
+
+/// An encoded request whose result is expected.
+struct Proposal<'a> {
+    payload: Bytes,
+    result: oneshot::Receiver<Result<Applied, Error>>,
+    registered: Registered<'a>,
 }
 
 /// Removes the waiter of a proposal when its caller is cancelled.

@@ -181,9 +181,9 @@ impl Endpoint {
         let is_grpc = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
         match (is_grpc, self.serves) {
             (true, Serves::All | Serves::Grpc) => self.serve_grpc(peer, request).await,
-            (false, Serves::All | Serves::Http) => self.serve_http(peer, request).await,
+            (false, Serves::All | Serves::Http) => Box::pin(self.serve_http(peer, request)).await,
             (false, Serves::Metrics) if is_about_health(request.uri().path()) => {
-                plain::respond(&self.handle, &request).await
+                Box::pin(plain::respond(&self.handle, &request)).await
             }
             _ => plain::not_found(),
         }

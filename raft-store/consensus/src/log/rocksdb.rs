@@ -15,7 +15,7 @@ use crate::{LogDisk, Reserve, Visit, Write, storage_error};
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Memory for entries before RocksDB writes them to a table file.
-const WRITE_BUFFER_BYTES: usize = 32 << 20;
+const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// Size of the write-ahead log at which RocksDB flushes its memory.
 const MAX_WAL_BYTES: u64 = 128 << 20;
 

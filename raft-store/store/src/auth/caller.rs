@@ -38,7 +38,7 @@ impl Handle {
             return Ok(Identity::Anonymous);
         }
         if let Some(token) = token {
-            return self.inner.authentication.identify(token).await;
+            return Box::pin(self.inner.authentication.identify(token)).await;
         }
         let Some(name) = certs.as_ref().and_then(|certs| common_name(certs)) else {
             return Ok(Identity::Anonymous);
@@ -61,9 +61,16 @@ impl Handle {
     }
 
     /// Proposes a request with the caller's permissions.
-    pub(crate) async fn propose(&self, request: InternalRaftRequest) -> Result<Applied, Error> {
-        let identity = self.identify().await?;
-        self.inner.proposer.propose_as(&identity, request).await
+    pub(crate) fn propose(
+        &self,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<Applied, Error>> {
+        // In a box: the message has room for every kind of request.
+        let request = Box::new(request);
+        async move {
+            let identity = self.identify().await?;
+            self.inner.proposer.propose_as(&identity, *request).await
+        }
     }
 
     /// Reads the local state after `check` has allowed it. Fails if users or roles have changed

@@ -30,7 +30,7 @@ use super::{
 /// File with the name of the current state's directory.
 const CURRENT_FILE: &str = "CURRENT-STATE";
 /// RocksDB's write buffer for versions.
-const REVISIONS_BUFFER_BYTES: usize = 32 << 20;
+const REVISIONS_BUFFER_BYTES: usize = 8 << 20;
 /// RocksDB's write buffer for everything else.
 const DEFAULT_BUFFER_BYTES: usize = 4 << 20;
 /// All write buffers together.

@@ -15,6 +15,9 @@ use tokio::sync::watch;
 
 use super::{EventBatch, group::Group};
 
+/// Size of the ring while there is no watch. The first one reads older events from disk.
+const UNWATCHED_RING_BYTES: usize = 2 << 20;
+
 pub(crate) struct Hub {
     shared: Mutex<Shared>,
     /// All events up to this revision are in the queues.
@@ -44,10 +47,11 @@ struct Ring {
 }
 
 impl Ring {
-    fn push(&mut self, batch: Arc<EventBatch>) {
+    fn push(&mut self, batch: Arc<EventBatch>, is_watched: bool) {
         self.bytes += batch.bytes;
         self.batches.push_back(batch);
-        while self.bytes > self.budget
+        let budget = if is_watched { self.budget } else { self.budget.min(UNWATCHED_RING_BYTES) };
+        while self.bytes > budget
             && let Some(old) = self.batches.pop_front()
         {
             self.bytes -= old.bytes;
@@ -77,6 +81,10 @@ struct Groups {
 }
 
 impl Groups {
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.prefixes.is_empty() && self.others.is_empty()
+    }
+
     /// Calls `found` with each group whose range contains a key.
     fn matching(&self, key: &[u8], mut found: impl FnMut(&Arc<Group>)) {
         if let Some(watched) = self.keys.get(key) {
@@ -203,7 +211,7 @@ impl Hub {
                     }
                     add(&mut woken, &group);
                 }
-                ring.push(batch);
+                ring.push(batch, !groups.is_empty());
             }
             if ring.left > ring.budget / 4 {
                 ring.left = 0;
