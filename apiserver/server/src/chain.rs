@@ -274,12 +274,12 @@ async fn authorized(
         _ => aggregation::openapi::server_of(&server.aggregation, &info.path),
     };
     if let Some(service) = aggregated {
-        let passed = aggregation::proxy::serve(&server, &service, request).await;
+        let passed = Box::pin(aggregation::proxy::serve(&server, &service, request)).await;
         return passed.unwrap_or_else(|status| respond::failure(form, &status));
     }
     if !info.is_resource {
         body::drain(request.body).await;
-        return endpoints::serve(server, request.parts, info).await;
+        return Box::pin(endpoints::serve(server, request.parts, info)).await;
     }
     match resource(server, request, info).await {
         Ok(response) => response,
@@ -301,7 +301,7 @@ async fn resource(
 ) -> Result<Response<Body>, Status> {
     let mut kinds = server.kinds.load_full();
     if kinds.get(&info.group, &info.version, &info.resource).is_none() && info.group.contains('.') {
-        server.custom.catch_up(&server, &info.group, &info.resource).await;
+        Box::pin(server.custom.catch_up(&server, &info.group, &info.resource)).await;
         kinds = server.kinds.load_full();
     }
     let Authenticated { parts, body, peer, user } = request;
@@ -330,7 +330,7 @@ async fn resource(
     }
     if info.subresource.is_streamed() {
         let request = Authenticated { parts, body, peer, user };
-        return rest::subresource::stream(server, request, info, kind).await;
+        return Box::pin(rest::subresource::stream(server, request, info, kind)).await;
     }
     if kind.is_built_in() && !endpoints::produces(&parts.headers) {
         body::drain(body).await;
@@ -358,7 +358,7 @@ async fn resource(
     let empty_lists = Mutex::default();
     let call =
         Call { server, info, kind, user, headers, body, form, warnings, empty_lists, has_written };
-    let served = rest::serve(&call);
+    let served = std::pin::pin!(rest::serve(&call));
     Ok(match call.body.len() > LARGE_BODY_BYTES {
         true => stdx::task::poll_in_place(served).await,
         false => served.await,

@@ -105,6 +105,11 @@ pub(crate) fn in_version(object: &Value, api_version: &str) -> Option<(Value, Ty
 const VERSION_ANNOTATIONS: [&str; 2] =
     ["autoscaling.alpha.kubernetes.io/", "deprecated.daemonset.template.generation"];
 
+/// Whether JSON may have an annotation that [`without_stand_ins`] removes.
+pub(crate) fn may_have_stand_ins(json: &[u8]) -> bool {
+    VERSION_ANNOTATIONS.iter().any(|start| memchr::memmem::find(json, start.as_bytes()).is_some())
+}
+
 /// Removes the annotations that hold fields of another version.
 pub(crate) fn without_stand_ins(mut object: Value) -> Value {
     let path = "/metadata/annotations";

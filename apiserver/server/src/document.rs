@@ -5,17 +5,19 @@
 //! list concatenates such bytes. Objects are parsed only for selectors, other versions and other encodings.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use serde::Deserialize;
-use serde_json::Value;
+use memchr::memmem::Finder;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, value::RawValue};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// Text before the first field of the metadata.
 const METADATA: &[u8] = b"\"metadata\":{";
 
 /// Encodes an object for the store.
 pub(crate) fn encode(object: &Value) -> Bytes {
-    let mut out = Vec::with_capacity(512);
+    let mut out = Vec::with_capacity(4096);
     let empty = serde_json::Map::new();
     let object = object.as_object().unwrap_or(&empty);
     out.extend_from_slice(b"{\"kind\":");
@@ -44,12 +46,12 @@ fn field(out: &mut Vec<u8>, first: &mut bool, key: &str, value: &Value) {
     if !std::mem::take(first) {
         out.push(b',');
     }
-    write(out, &Value::from(key));
+    write(out, key);
     out.push(b':');
     write(out, value);
 }
 
-fn write(out: &mut Vec<u8>, value: &Value) {
+fn write(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
     serde_json::to_writer(out, value).expect("a JSON value can always be written to memory");
 }
 
@@ -69,7 +71,8 @@ pub(crate) fn is_in_version(stored: &[u8], kind: &str, api_version: &str) -> boo
 
 /// Offset of the first field of the metadata.
 fn metadata_at(stored: &[u8]) -> usize {
-    let found = stored.windows(METADATA.len()).position(|window| window == METADATA);
+    static FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(METADATA));
+    let found = FINDER.find(stored);
     found.map_or(stored.len(), |at| at + METADATA.len())
 }
 
@@ -137,7 +140,41 @@ pub(crate) struct HeadMeta<'a> {
 
 /// Parses the head of a stored object.
 pub(crate) fn head(stored: &[u8]) -> Result<Head<'_>, serde_json::Error> {
-    serde_json::from_slice(stored)
+    if !stored.starts_with(b"{\"kind\":") {
+        return serde_json::from_slice(stored);
+    }
+    // Ends with the metadata.
+    let metadata = &stored[metadata_at(stored) - 1..];
+    Ok(Head {
+        metadata: HeadMeta::deserialize(&mut serde_json::Deserializer::from_slice(metadata))?,
+    })
+}
+
+/// Returns the JSON of a stored object's metadata, which has no resourceVersion.
+pub(crate) fn raw_metadata(stored: &[u8]) -> Option<&[u8]> {
+    let from = stored.starts_with(b"{\"kind\":").then(|| metadata_at(stored) - 1)?;
+    let mut rest = serde_json::Deserializer::from_slice(&stored[from..]);
+    <&RawValue>::deserialize(&mut rest).ok().map(|metadata| metadata.get().as_bytes())
+}
+
+/// Appends the result of [`raw_metadata`] with its resourceVersion.
+pub(crate) fn append_metadata(out: &mut BytesMut, metadata: &[u8], revision: i64) {
+    out.put_u8(b'{');
+    put_revision(out, metadata, 1, revision);
+    out.put_slice(&metadata[1..]);
+}
+
+/// Parses the string at a path such as `spec.nodeName`, and skips the rest; empty if it is missing.
+pub(crate) fn text_at(stored: &[u8], path: &str) -> Result<String, serde_json::Error> {
+    let mut value = stored;
+    for name in path.split('.') {
+        let fields: Option<BTreeMap<Cow<'_, str>, &RawValue>> = serde_json::from_slice(value)?;
+        let Some(field) = fields.and_then(|mut fields| fields.remove(name)) else {
+            return Ok(String::new());
+        };
+        value = field.get().as_bytes();
+    }
+    serde_json::from_slice::<Option<String>>(value).map(Option::unwrap_or_default)
 }
 
 #[cfg(test)]
@@ -160,5 +197,7 @@ mod tests {
         assert!(item.get("kind").is_none());
         let head = head(&stored).expect("JSON");
         assert_eq!(head.metadata.name, "a");
+        let texts = ["metadata.labels.b", "metadata.x", "x.y"].map(|path| text_at(&stored, path));
+        assert_eq!(texts.map(|text| text.expect("JSON")), ["c", "", ""]);
     }
 }

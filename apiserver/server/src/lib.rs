@@ -23,6 +23,7 @@ mod negotiate;
 mod respond;
 
 mod rest;
+mod selector_index;
 
 mod admission;
 mod conversion;

@@ -1,5 +1,7 @@
 //! Encodes responses: objects, lists, Tables, PartialObjectMetadata and errors, in the negotiated media type.
 
+mod json_list;
+mod list_body;
 pub(crate) mod stored_protobuf;
 mod yaml;
 
@@ -14,6 +16,7 @@ use serde_json::{Map, Value, json};
 use std::io::Write;
 use stdx::serve::{Body, full};
 
+use self::list_body::ListBody;
 use crate::audit::{self, policy::Level};
 use crate::conversion;
 use crate::document;
@@ -26,6 +29,8 @@ use crate::rest::watch::shared::Include;
 
 /// Size above which bodies are compressed for clients that accept gzip.
 const GZIP_FROM: usize = 128 * 1024;
+/// Number of objects above which a list is encoded beside the runtime's threads.
+const LARGE_LIST: usize = 100;
 
 /// Encodes the result of a verb.
 pub(crate) fn answer(call: &Call, answer: Result<Answer, Status>) -> Response<Body> {
@@ -81,7 +86,10 @@ fn written(call: &Call, answer: Answer) -> Response<Body> {
         }
         Payload::Stored { value, revision } => stored(call, &value, revision),
         Payload::Object(object) => object_bytes(call, object),
-        Payload::List(list) => list_bytes(call, list),
+        Payload::List(list) => {
+            return list_response(call, answer.code, list)
+                .unwrap_or_else(|error| failure(form, &error));
+        }
         Payload::Status(status) => {
             audit::status(&status);
             encode(form, &status.to_value(), None)
@@ -208,18 +216,38 @@ fn include(call: &Call) -> Result<Include, Status> {
     }
 }
 
-/// Encodes a list in the negotiated shape.
-fn list_bytes(call: &Call, list: List) -> Result<Bytes, Status> {
+/// Responds with a list in the negotiated shape.
+fn list_response(call: &Call, code: u16, list: List) -> Result<Response<Body>, Status> {
+    let (media_type, headers) = (call.form.encoding.media_type(), &call.headers);
+    let is_large = list.items.len() > LARGE_LIST;
+    let mut body: ListBody = if json_list::applies(call, &list) {
+        json_list::body(call, list)?
+    } else if let Some(ty) = stored_protobuf::list_type(call.form, &call.kind) {
+        beside_runtime_if(is_large, || stored_protobuf::list(call, ty, &list))?
+    } else {
+        return beside_runtime_if(is_large, || {
+            Ok(respond_bytes(code, media_type, list_of_trees(call, &list)?, headers))
+        });
+    };
+    let limit = if audit::is_at(Level::RequestResponse) { usize::MAX } else { GZIP_FROM };
+    let whole = body.whole_within(limit).map_err(|error| Status::internal(&error.to_string()))?;
+    if let Some(bytes) = whole {
+        audit::response(&bytes);
+        return Ok(respond_bytes(code, media_type, bytes, headers));
+    }
+    let compresses = accepts_gzip(headers);
+    let response = respond(code, media_type, body.into_body(compresses));
+    Ok(if compresses { marked_as_gzip(response) } else { response })
+}
+
+fn beside_runtime_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    if is_long { stdx::task::in_place(work) } else { work() }
+}
+
+/// Encodes a list from its parsed objects.
+fn list_of_trees(call: &Call, list: &List) -> Result<Bytes, Status> {
     let resource = &call.kind.resource;
-    if call.form == Form::default() {
-        let list = plain_list(call, &list);
-        audit::response(&list);
-        return Ok(list);
-    }
-    let metadata = metadata(&list);
-    if let Some(encoded) = stored_protobuf::list(call.form, &call.kind, &list, &metadata) {
-        return encoded;
-    }
+    let metadata = metadata(list);
     let trees = list.items.iter().map(|(value, revision)| tree(value, *revision));
     let mut trees = trees.collect::<Result<Vec<Value>, Status>>()?;
     match call.form.shape {
@@ -284,64 +312,62 @@ fn complete_metadata(kind: &Kind, mut metadata: Value) -> Value {
     metadata
 }
 
-/// Encodes a JSON list by concatenating stored bytes.
-fn plain_list(call: &Call, list: &List) -> Bytes {
-    let total: usize = list.items.iter().map(|(value, _)| value.len() + 48).sum();
-    let mut out = BytesMut::with_capacity(total + 256);
-    let head = json!({"kind": list_kind(&call.kind),
-        "apiVersion": call.kind.resource.api_version(), "metadata": complete_metadata(&call.kind, metadata(list))});
-    let head = head.to_string();
-    out.put_slice(head.trim_end_matches('}').as_bytes());
-    out.put_slice(&b"}}}"[..head.len() - head.trim_end_matches('}').len() - 1]);
-    out.put_slice(b",\"items\":[");
-    let built_in = call.kind.is_built_in();
-    for (at, (value, revision)) in list.items.iter().enumerate() {
-        if at > 0 {
-            out.put_u8(b',');
-        }
-        if built_in {
-            document::append_item(&mut out, value, *revision);
-        } else {
-            document::append(&mut out, value, *revision);
-        }
-    }
-    out.put_slice(b"]}");
-    out.freeze()
-}
-
 /// Converts an object to PartialObjectMetadata.
 pub(crate) fn partial(object: Value) -> Value {
     let mut object = conversion::without_stand_ins(object);
     let metadata = object.get_mut("metadata").map(Value::take).unwrap_or_default();
-    json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata})
+    let mut partial = json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1"});
+    partial["metadata"] = metadata;
+    partial
+}
+
+/// Appends the JSON of [`partial`] for a stored object, if possible without parsing it.
+pub(crate) fn append_partial(
+    out: &mut BytesMut,
+    stored: &[u8],
+    revision: i64,
+) -> Result<(), serde_json::Error> {
+    match document::raw_metadata(stored).filter(|json| !conversion::may_have_stand_ins(json)) {
+        Some(metadata) => {
+            out.put_slice(
+                br#"{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":"#,
+            );
+            document::append_metadata(out, metadata, revision);
+            out.put_u8(b'}');
+            Ok(())
+        }
+        None => serde_json::to_writer(out.writer(), &partial(document::decode(stored, revision)?)),
+    }
 }
 
 /// Converts objects to a Table.
 pub(crate) fn table(kind: &Kind, mut objects: Vec<Value>, include: Include) -> Value {
     api::table::sort(&kind.resource, &mut objects);
+    if objects.is_empty() {
+        return api::table::table(&kind.resource, &[], jiff::Timestamp::now());
+    }
+    let rows = objects.into_iter().map(|object| row(kind, object, include)).collect();
+    api::table::with_rows(&kind.resource.columns, rows)
+}
+
+/// Converts an object to a row of a Table.
+fn row(kind: &Kind, mut object: Value, include: Include) -> Value {
     let now = jiff::Timestamp::now();
-    let mut table = api::table::table(&kind.resource, &objects, now);
+    let mut row = api::table::row_of(&kind.resource, &object, now);
     if let Some(custom) = &kind.custom {
-        let rows = table.get_mut("rows").and_then(Value::as_array_mut).into_iter().flatten();
-        for (row, object) in rows.zip(&objects) {
-            row["cells"] = custom.version().columns.cells(object, now).into();
-        }
+        row["cells"] = custom.version().columns.cells(&object, now).into();
     }
-    let rows = table.get_mut("rows").and_then(Value::as_array_mut);
-    let api_version = kind.resource.api_version();
-    for (row, mut object) in rows.into_iter().flatten().zip(objects) {
-        if let Some(convert) = kind.strategy.rules().convert
-            && object["apiVersion"] != api_version
-        {
-            object = convert(object, kind.gvk());
-        }
-        row["object"] = match include {
-            Include::None => Value::Null,
-            Include::Metadata => partial(object),
-            Include::Object => object,
-        };
+    if let Some(convert) = kind.strategy.rules().convert
+        && object["apiVersion"] != kind.resource.api_version()
+    {
+        object = convert(object, kind.gvk());
     }
-    table
+    row["object"] = match include {
+        Include::None => Value::Null,
+        Include::Metadata => partial(object),
+        Include::Object => object,
+    };
+    row
 }
 
 /// Sets the version `meta.k8s.io/v1beta1` of a Table or partial metadata, and of the partial metadata within.
@@ -434,21 +460,23 @@ pub(crate) fn respond_bytes(
     bytes: Bytes,
     request: &HeaderMap,
 ) -> Response<Body> {
-    let accepts = request.get_all(header::ACCEPT_ENCODING).iter();
-    let gzip = accepts.filter_map(|value| value.to_str().ok()).any(|text| text.contains("gzip"));
-    if !gzip || bytes.len() <= GZIP_FROM {
-        return respond(code, kind, full(bytes));
-    }
-    match gzip_bytes(&bytes) {
-        Some(compressed) => {
-            let mut response = respond(code, kind, full(compressed));
-            let headers = response.headers_mut();
-            headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-            headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-            response
-        }
+    let compresses = bytes.len() > GZIP_FROM && accepts_gzip(request);
+    match compresses.then(|| gzip_bytes(&bytes)).flatten() {
+        Some(compressed) => marked_as_gzip(respond(code, kind, full(compressed))),
         None => respond(code, kind, full(bytes)),
     }
+}
+
+fn accepts_gzip(request: &HeaderMap) -> bool {
+    let accepts = request.get_all(header::ACCEPT_ENCODING).iter();
+    accepts.filter_map(|value| value.to_str().ok()).any(|text| text.contains("gzip"))
+}
+
+fn marked_as_gzip(mut response: Response<Body>) -> Response<Body> {
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    response
 }
 
 pub(crate) fn respond(code: u16, kind: &str, body: Body) -> Response<Body> {
@@ -459,4 +487,25 @@ pub(crate) fn respond(code: u16, kind: &str, body: Body) -> Response<Body> {
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_cut_from_stored_bytes_equals_parsed_metadata() {
+        let stand_in = json!({"deprecated.daemonset.template.generation": "1"});
+        for metadata in [
+            json!({}),
+            json!({"name": "a", "labels": {"b": "}\"{"}}),
+            json!({"name": "a", "annotations": stand_in}),
+        ] {
+            let object = json!({"kind": "K", "apiVersion": "v1", "metadata": metadata, "spec": {}});
+            let (stored, mut out) = (document::encode(&object), BytesMut::new());
+            append_partial(&mut out, &stored, 7).expect("JSON");
+            let parsed = partial(document::decode(&stored, 7).expect("JSON"));
+            assert_eq!(serde_json::from_slice::<Value>(&out).expect("JSON"), parsed);
+        }
+    }
 }

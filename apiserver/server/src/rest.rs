@@ -65,14 +65,18 @@ pub(crate) async fn serve(call: &Call) -> Response<Body> {
             break;
         }
         let Some(again) = with_present_definition(call).await else { break };
-        answer = self::answer(&again).await;
+        answer = Box::pin(self::answer(&again)).await;
         again.warnings.lock().drain(..).for_each(|warning| call.warn(warning));
     }
     respond::answer(call, answer.map_err(|status| settled(call, status)))
 }
 
 async fn answer(call: &Call) -> Result<Answer, Status> {
-    if call.info.subresource.is_none() { verb(call).await } else { subresource::serve(call).await }
+    if call.info.subresource.is_none() {
+        verb(call).await
+    } else {
+        Box::pin(subresource::serve(call)).await
+    }
 }
 
 /// Repeats a request for the kind as its definition is now.
@@ -95,15 +99,16 @@ async fn verb(call: &Call) -> Result<Answer, Status> {
     if let Some(answer) = unstored::serve(call).await {
         return answer;
     }
+    // In boxes: every request would otherwise move as many bytes as the largest verb needs.
     match call.info.verb {
-        Verb::Create => create::create(call).await,
+        Verb::Create => Box::pin(create::create(call)).await,
         Verb::Get => get::get(call).await,
-        Verb::List => list::list(call).await,
-        Verb::Watch => watch::watch(call).await,
-        Verb::Update => update::update(call).await,
-        Verb::Patch => patch::patch(call).await,
-        Verb::Delete => delete::delete(call).await,
-        Verb::DeleteCollection => delete_collection::delete_collection(call).await,
+        Verb::List => Box::pin(list::list(call)).await,
+        Verb::Watch => Box::pin(watch::watch(call)).await,
+        Verb::Update => Box::pin(update::update(call)).await,
+        Verb::Patch => Box::pin(patch::patch(call)).await,
+        Verb::Delete => Box::pin(delete::delete(call)).await,
+        Verb::DeleteCollection => Box::pin(delete_collection::delete_collection(call)).await,
         _ => Err(not_allowed()),
     }
 }

@@ -9,6 +9,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use crate::access::Access;
+use crate::admission::LookupCache;
 use crate::admission::policy::Policies;
 use crate::admission::webhook::Webhooks;
 use crate::aggregation::{self, front_proxy::FrontProxy};
@@ -27,7 +28,9 @@ use crate::inflight::Inflight;
 use crate::kind::Kinds;
 use crate::local::Local;
 use crate::metrics::Metrics;
+use crate::respond::stored_protobuf::MessageCache;
 use crate::rest::watch::shared::SharedEvents;
+use crate::selector_index::SelectorIndexes;
 use crate::sessions::Sessions;
 use crate::storage::{self, encryption, encryption::Encrypted};
 
@@ -50,6 +53,11 @@ pub struct Server {
     pub(crate) metrics: Metrics,
     /// Encoded events that watchers share.
     pub(crate) shared_events: Arc<SharedEvents>,
+    pub(crate) selector_indexes: SelectorIndexes,
+    /// Objects of earlier lists in protobuf.
+    pub(crate) protobuf_cache: MessageCache,
+    /// Objects that admission plugins have read.
+    pub(crate) lookups: LookupCache,
     /// Health and readiness checks.
     pub(crate) health: Health,
     /// Health of encryption at rest.
@@ -116,6 +124,9 @@ impl Server {
         Ok(Arc::new(Self {
             address,
             sessions: Sessions::new(storage.clone()),
+            selector_indexes: SelectorIndexes::new(storage.clone(), shutdown.clone()),
+            protobuf_cache: MessageCache::default(),
+            lookups: LookupCache::default(),
             storage,
             kinds: ArcSwap::from_pointee(Kinds::built_in()),
             access,

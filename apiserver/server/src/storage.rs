@@ -10,6 +10,8 @@ pub mod etcd;
 pub(crate) mod follow;
 pub(crate) mod keys;
 pub mod memory;
+pub(crate) mod pages;
+mod shared_lease;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -186,6 +188,20 @@ pub trait Storage: Send + Sync + 'static {
     }
     /// Reads a range.
     async fn range(&self, range: Range) -> Result<Page, Error>;
+    /// Reads a range, and need not count the keys beyond its limit.
+    async fn scan(&self, range: Range) -> Result<Page, Error> {
+        self.range(range).await
+    }
+    /// Reads those of some keys that exist at a revision.
+    async fn get_many(&self, keys: &[Bytes], revision: i64) -> Result<Vec<Item>, Error> {
+        let mut items = Vec::with_capacity(keys.len());
+        for key in keys {
+            let range =
+                Range { start: key.clone(), end: keys::after(key), revision, ..Range::default() };
+            items.extend(self.scan(range).await?.items);
+        }
+        Ok(items)
+    }
     /// Commits a transaction if its conditions hold.
     async fn txn(&self, txn: Txn) -> Result<Outcome, Error>;
     /// Watches the keys `start..end` from a revision on, inclusively.

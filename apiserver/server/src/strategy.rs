@@ -134,6 +134,8 @@ pub(crate) struct Rules {
     pub field_label: fn(&str) -> Cow<'_, str>,
     /// Value of a selectable field; `None` if it is the value at the field's path.
     pub field_value: fn(&Value, &str) -> Option<String>,
+    /// Selectable field that gets an [index](crate::selector_index); its values must be names.
+    pub indexed_field: Option<&'static str>,
 }
 
 /// Wordings of the error for an unsupported field selector.
@@ -160,6 +162,7 @@ impl Rules {
         has_unsafe_deletion: true,
         keeps_status: false,
         ttl: None,
+        indexed_field: None,
         status_reset_fields: ResetFields::Spec,
         status_kept_metadata: &[
             "deletionTimestamp",

@@ -11,6 +11,7 @@ pub(crate) mod https;
 mod inflight;
 mod policies;
 mod races;
+mod selectors;
 mod signers;
 mod webhooks;
 

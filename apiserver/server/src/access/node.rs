@@ -5,9 +5,10 @@
 //! request.
 
 use parking_lot::RwLock;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, value::RawValue};
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use stdx::Shutdown;
@@ -34,7 +35,8 @@ type PodName = (String, String);
 
 #[derive(Debug, Default)]
 struct State {
-    pods: HashMap<PodName, (String, Refs)>,
+    /// Node, references, and a hash of the fields that they are from.
+    pods: HashMap<PodName, (String, Refs, u64)>,
     by_node: HashMap<String, HashSet<PodName>>,
 }
 
@@ -136,7 +138,7 @@ impl Nodes {
         let state = self.state.read();
         let pods = state.by_node.get(node).into_iter().flatten();
         let mut refs = pods.filter(|pod| pod.0 == namespace).filter_map(|pod| state.pods.get(pod));
-        refs.any(|(_, refs)| refs.iter().any(|(r, n)| *r == resource && n == name))
+        refs.any(|(_, refs, _)| refs.iter().any(|(r, n)| *r == resource && n == name))
     }
 
     /// Whether a claim of one of the node's Pods is bound to a PersistentVolume.
@@ -168,7 +170,7 @@ impl Nodes {
             let state = self.state.read();
             let pods = state.by_node.get(node).into_iter().flatten();
             pods.flat_map(|pod| {
-                let refs = state.pods.get(pod).map(|(_, refs)| refs).into_iter().flatten();
+                let refs = state.pods.get(pod).map(|(_, refs, _)| refs).into_iter().flatten();
                 let claims = refs.filter(|(resource, _)| *resource == "persistentvolumeclaims");
                 claims.map(|(_, name)| (pod.0.clone(), name.clone())).collect::<Vec<_>>()
             })
@@ -227,7 +229,7 @@ impl Nodes {
         }
     }
 
-    fn set(&self, key: &[u8], object: Option<&Value>) {
+    fn set(&self, key: &[u8], stored: Option<&[u8]>) {
         let prefix = keys::prefix(&keys::folder("", "pods"), None);
         let Some(rest) = key.strip_prefix(&prefix[..]) else { return };
         let Some((namespace, name)) =
@@ -236,8 +238,16 @@ impl Nodes {
             return;
         };
         let pod = (namespace.to_owned(), name.to_owned());
+        let naming = stored.and_then(|stored| serde_json::from_slice::<NamingFields>(stored).ok());
+        let state = self.state.read();
+        let hash = state.pods.hasher().hash_one(naming.as_ref().map(NamingFields::texts));
+        if state.pods.get(&pod).is_some_and(|(_, _, known)| *known == hash) {
+            return;
+        }
+        drop(state);
+        let object = naming.and_then(|naming| naming.bound_pod(name));
         let mut state = self.state.write();
-        if let Some((node, _)) = state.pods.remove(&pod)
+        if let Some((node, ..)) = state.pods.remove(&pod)
             && let Some(pods) = state.by_node.get_mut(&node)
         {
             pods.remove(&pod);
@@ -245,11 +255,11 @@ impl Nodes {
                 state.by_node.remove(&node);
             }
         }
-        let Some(object) = object else { return };
+        let Some(object) = &object else { return };
         let node = fields::text(object, "/spec/nodeName").to_owned();
         if !node.is_empty() {
             state.by_node.entry(node.clone()).or_default().insert(pod.clone());
-            state.pods.insert(pod, (node, refs(object)));
+            state.pods.insert(pod, (node, refs(object), hash));
         }
     }
 }
@@ -368,37 +378,47 @@ impl Follower for Feed {
     fn replace(&self, items: Vec<Item>) {
         *self.0.state.write() = State::default();
         for item in items {
-            self.0.set(&item.key, naming_fields(&item.value).as_ref());
+            self.0.set(&item.key, Some(&item.value));
         }
     }
 
     fn change(&self, event: Event) {
-        let object = event.value.as_ref().and_then(|stored| naming_fields(stored));
-        self.0.set(&event.key, object.as_ref());
+        self.0.set(&event.key, event.value.as_deref());
     }
 }
 
-/// Parses what names a Pod's objects: its name, its spec and the claims of its status. The rest changes more often.
-fn naming_fields(stored: &[u8]) -> Option<Value> {
-    #[derive(Default, Deserialize, Serialize)]
-    #[serde(default)]
-    struct Pod {
-        metadata: Metadata,
-        spec: Value,
-        status: Option<Status>,
+/// The parts of a stored Pod that name its node and its objects, as text. The rest changes more often.
+#[derive(Deserialize)]
+struct NamingFields<'a> {
+    #[serde(borrow)]
+    spec: &'a RawValue,
+    #[serde(borrow)]
+    status: Option<NamingStatus<'a>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NamingStatus<'a> {
+    #[serde(borrow)]
+    resource_claim_statuses: Option<&'a RawValue>,
+}
+
+impl NamingFields<'_> {
+    /// The spec, and the claims of the status.
+    fn texts(&self) -> [&str; 2] {
+        let claims = self.status.as_ref().and_then(|status| status.resource_claim_statuses);
+        [self.spec.get(), claims.map_or("null", RawValue::get)]
     }
-    #[derive(Default, Deserialize, Serialize)]
-    #[serde(default)]
-    struct Metadata {
-        name: String,
+
+    /// A Pod with only these fields; `None` if it has no node.
+    fn bound_pod(&self, name: &str) -> Option<Value> {
+        let [spec, claims] = self.texts();
+        memchr::memmem::find(spec.as_bytes(), b"\"nodeName\"")?;
+        let mut pod = serde_json::json!({"metadata": {"name": name}});
+        pod["spec"] = serde_json::from_str(spec).ok()?;
+        pod["status"]["resourceClaimStatuses"] = serde_json::from_str(claims).ok()?;
+        Some(pod)
     }
-    #[derive(Default, Deserialize, Serialize)]
-    #[serde(default, rename_all = "camelCase")]
-    struct Status {
-        resource_claim_statuses: Value,
-    }
-    let pod: Pod = serde_json::from_slice(stored).ok()?;
-    serde_json::to_value(pod).ok()
 }
 
 #[cfg(test)]

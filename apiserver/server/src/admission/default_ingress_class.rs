@@ -3,6 +3,7 @@
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::default_storage_class::newest;
 use super::{Plugin, Review, lookup};
@@ -28,7 +29,7 @@ impl Plugin for DefaultIngressClass {
             return Ok(());
         }
         let classes = lookup::all(review.call, GROUP, "ingressclasses", "").await?;
-        let is_default = |class: &Value| fields::text(class, IS_DEFAULT) == "true";
+        let is_default = |class: &Arc<Value>| fields::text(class, IS_DEFAULT) == "true";
         if let Some(class) = newest(classes.into_iter().filter(is_default)) {
             fields::set(ingress, "/spec/ingressClassName", fields::text(&class, "/metadata/name"));
         }

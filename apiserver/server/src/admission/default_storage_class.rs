@@ -3,6 +3,7 @@
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::{Plugin, Review, lookup};
 use crate::fields;
@@ -30,7 +31,7 @@ impl Plugin for DefaultStorageClass {
         }
         let classes = lookup::all(review.call, "storage.k8s.io", "storageclasses", "").await?;
         let is_default =
-            |class: &Value| IS_DEFAULT.iter().any(|path| fields::text(class, path) == "true");
+            |class: &Arc<Value>| IS_DEFAULT.iter().any(|path| fields::text(class, path) == "true");
         if let Some(class) = newest(classes.into_iter().filter(is_default)) {
             fields::set(claim, "/spec/storageClassName", fields::text(&class, "/metadata/name"));
         }
@@ -39,7 +40,7 @@ impl Plugin for DefaultStorageClass {
 }
 
 /// Newest of several default classes; the first by name among equally old ones.
-pub(super) fn newest(classes: impl Iterator<Item = Value>) -> Option<Value> {
+pub(super) fn newest(classes: impl Iterator<Item = Arc<Value>>) -> Option<Arc<Value>> {
     classes.reduce(|best, next| {
         let key = |class: &Value| fields::text(class, "/metadata/creationTimestamp").to_owned();
         if key(&next) > key(&best) { next } else { best }

@@ -58,7 +58,8 @@ impl Variables {
             "" => Value::Null,
             _ if is_new_namespace => object.clone(),
             name => {
-                lookup::object(review.call, "", "namespaces", "", name).await?.unwrap_or_default()
+                let found = lookup::object(review.call, "", "namespaces", "", name).await?;
+                found.as_deref().cloned().unwrap_or_default()
             }
         };
         let info = &review.call.info;

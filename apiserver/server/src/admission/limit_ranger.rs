@@ -4,6 +4,7 @@
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::resources::{Amounts, amounts, of_pod};
 use super::{Operation, Plugin, Review, lookup};
@@ -58,7 +59,7 @@ impl Plugin for LimitRanger {
     }
 }
 
-async fn ranges(review: &Review<'_>) -> Result<Vec<Value>, Status> {
+async fn ranges(review: &Review<'_>) -> Result<Vec<Arc<Value>>, Status> {
     lookup::all(review.call, "", "limitranges", review.call.namespace()).await
 }
 

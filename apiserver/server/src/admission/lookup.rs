@@ -1,11 +1,42 @@
 //! Reads objects for admission plugins from the store.
 
 use api::status::Status;
+use bytes::Bytes;
 use serde_json::Value;
+use std::sync::Arc;
 
 use crate::document;
 use crate::rest::Call;
-use crate::storage::{Range, keys};
+use crate::storage::{Item, Range, keys};
+
+/// Number of parsed objects that are kept.
+const CACHED_OBJECTS: usize = 256;
+/// Size of the largest stored object that is kept.
+const MAX_CACHED_BYTES: usize = 8 << 10;
+
+/// Parsed objects by key and revision: every Pod needs the same Namespace, ServiceAccount and PriorityClasses.
+pub(crate) struct LookupCache(quick_cache::sync::Cache<(Bytes, i64), Arc<Value>>);
+
+impl Default for LookupCache {
+    fn default() -> Self {
+        Self(quick_cache::sync::Cache::new(CACHED_OBJECTS))
+    }
+}
+
+impl LookupCache {
+    fn decode(&self, item: &Item) -> Result<Arc<Value>, Status> {
+        let key = (Bytes::copy_from_slice(&item.key), item.revision);
+        if let Some(object) = self.0.get(&key) {
+            return Ok(object);
+        }
+        let object = document::decode(&item.value, item.revision);
+        let object = Arc::new(object.map_err(|error| Status::internal(&error.to_string()))?);
+        if item.value.len() <= MAX_CACHED_BYTES {
+            self.0.insert(key, object.clone());
+        }
+        Ok(object)
+    }
+}
 
 /// Reads an object by name: from this replica at first, linearizably if it is missing there.
 pub(super) async fn object(
@@ -14,12 +45,11 @@ pub(super) async fn object(
     plural: &str,
     namespace: &str,
     name: &str,
-) -> Result<Option<Value>, Status> {
+) -> Result<Option<Arc<Value>>, Status> {
     let key = keys::object(&keys::folder(group, plural), namespace, name);
     let storage = &call.server.storage;
     let item = storage.get_for_update(&key, false).await?;
-    let decoded = item.map(|item| document::decode(&item.value, item.revision)).transpose();
-    decoded.map_err(|error| Status::internal(&error.to_string()))
+    item.map(|item| call.server.lookups.decode(&item)).transpose()
 }
 
 /// Lists a resource in one namespace, or in all if `namespace` is empty.
@@ -28,14 +58,12 @@ pub(super) async fn all(
     group: &str,
     plural: &str,
     namespace: &str,
-) -> Result<Vec<Value>, Status> {
+) -> Result<Vec<Arc<Value>>, Status> {
     let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
     let end = keys::prefix_end(&start);
     let range = Range { start, end, ..Range::default() };
     let page = call.server.storage.range(range).await?;
-    let decoded = page.items.iter().map(|item| document::decode(&item.value, item.revision));
-    let decoded: Result<Vec<Value>, _> = decoded.collect();
-    decoded.map_err(|error| Status::internal(&error.to_string()))
+    page.items.iter().map(|item| call.server.lookups.decode(item)).collect()
 }
 
 /// Checks that a name can be that of an object, in the words of upstream's client.

@@ -122,7 +122,7 @@ impl Matcher {
             return Ok(object.is_some_and(labels));
         }
         let found = lookup::object(call, "", "namespaces", "", namespace).await?;
-        found.as_ref().map(labels).ok_or_else(|| Status::not_found("", "namespaces", namespace))
+        found.as_deref().map(labels).ok_or_else(|| Status::not_found("", "namespaces", namespace))
     }
 }
 

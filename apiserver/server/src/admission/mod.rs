@@ -46,6 +46,7 @@ use crate::kind::Kind;
 use crate::request_info::Subresource;
 use crate::rest::Call;
 
+pub(crate) use self::lookup::LookupCache;
 pub(crate) use self::resource_quota::charge;
 
 /// Operation that admission reviews.

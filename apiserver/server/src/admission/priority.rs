@@ -3,6 +3,7 @@
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::{Operation, Plugin, Review, lookup};
 use crate::fields;
@@ -128,7 +129,7 @@ fn read(class: &Value) -> Class {
 }
 
 /// Default class; the one with the lowest value if there are several.
-async fn default(review: &Review<'_>) -> Result<Option<Value>, Status> {
+async fn default(review: &Review<'_>) -> Result<Option<Arc<Value>>, Status> {
     let classes = lookup::all(review.call, GROUP, "priorityclasses", "").await?;
     let defaults = classes.into_iter().filter(|class| fields::flag(class, "/globalDefault"));
     Ok(defaults.min_by_key(|class| fields::integer(class, "/value").unwrap_or(0)))

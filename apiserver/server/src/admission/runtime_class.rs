@@ -46,7 +46,7 @@ async fn class(review: &Review<'_>, pod: &Value) -> Result<Option<Value>, Status
         let why = format!("pod rejected: RuntimeClass {name:?} not found");
         review.forbidden(Some(pod), &why)
     };
-    class.map(Some).ok_or_else(missing)
+    class.map(|class| Some(Value::clone(&class))).ok_or_else(missing)
 }
 
 fn apply(class: &Value, pod: &mut Value) -> Result<(), String> {

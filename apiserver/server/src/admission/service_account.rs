@@ -7,6 +7,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use rand::RngExt;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Operation, Plugin, Review, lookup};
@@ -77,7 +78,7 @@ impl Plugin for ServiceAccount {
 }
 
 /// Reads the ServiceAccount of a Pod and waits for the default one.
-async fn find_account(review: &Review<'_>, pod: &Value, name: &str) -> Result<Value, Status> {
+async fn find_account(review: &Review<'_>, pod: &Value, name: &str) -> Result<Arc<Value>, Status> {
     let namespace = review.call.namespace();
     for attempt in 0..LOOKUP_ATTEMPTS {
         if attempt > 0 {

@@ -1,15 +1,44 @@
 //! Protobuf of stored objects, encoded from their JSON text without a tree.
 
 use api::codec::{self, ListMessage, TypeMeta};
+use api::facts::{Ty, TypeId};
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
-use serde_json::Value;
+use quick_cache::{Weighter, sync::Cache};
 
+use super::list_body::ListBody;
 use crate::audit::{self, policy::Level};
 use crate::document;
 use crate::kind::Kind;
 use crate::negotiate::{Encoding, Form, Shape};
-use crate::rest::call::List;
+use crate::rest::call::{Call, List};
+
+/// Memory for the objects of earlier lists.
+const CACHE_BYTES: u64 = 64 << 20;
+/// Memory of an entry besides its message.
+const ENTRY_OVERHEAD_BYTES: u64 = 128;
+
+/// Type of the list, and revision, length and checksum of the stored object: a revision may have several objects.
+type Key = (TypeId, i64, usize, u32);
+
+/// Objects as items of lists. Most objects of a list haven't changed since the previous one.
+pub(crate) struct MessageCache(Cache<Key, Bytes, MessageBytes>);
+
+#[derive(Clone)]
+struct MessageBytes;
+
+impl Weighter<Key, Bytes> for MessageBytes {
+    fn weight(&self, _: &Key, message: &Bytes) -> u64 {
+        message.len() as u64 + ENTRY_OVERHEAD_BYTES
+    }
+}
+
+impl Default for MessageCache {
+    fn default() -> Self {
+        let entries = usize::try_from(CACHE_BYTES >> 12).unwrap_or_default();
+        Self(Cache::with_weighter(entries, CACHE_BYTES, MessageBytes))
+    }
+}
 
 /// Whether whole objects are to be encoded as protobuf, and no audit log needs them as JSON.
 fn applies(form: Form, kind: &Kind) -> bool {
@@ -29,25 +58,36 @@ pub(crate) fn object(form: Form, kind: &Kind, stored: &[u8], revision: i64) -> O
     Some(envelope(gvk.kind, api_version, &message))
 }
 
-/// Encodes a list with its envelope; `None` if it needs trees.
-pub(super) fn list(
-    form: Form,
-    kind: &Kind,
-    list: &List,
-    metadata: &Value,
-) -> Option<Result<Bytes, Status>> {
-    let ty = kind.list_ty().filter(|_| applies(form, kind))?;
-    let mut message = ListMessage::new(ty, metadata);
+/// Type of a kind's lists; `None` if they need trees.
+pub(super) fn list_type(form: Form, kind: &Kind) -> Option<Ty<'_>> {
+    kind.list_ty().filter(|_| applies(form, kind))
+}
+
+/// Encodes a list with its envelope.
+pub(super) fn list(call: &Call, ty: Ty<'_>, list: &List) -> Result<ListBody, Status> {
+    let cache = &call.server.protobuf_cache.0;
+    let mut message = ListMessage::new(ty, &super::metadata(list));
+    let head = message.take();
     let mut json = BytesMut::new();
+    let mut items = Vec::with_capacity(list.items.len());
     for (stored, revision) in &list.items {
-        json.clear();
-        document::append_item(&mut json, stored, *revision);
-        if let Err(error) = message.push(&json) {
-            return Some(Err(Status::internal(&error.to_string())));
-        }
+        let key = (ty.id(), *revision, stored.len(), crc32c::crc32c(stored));
+        let encode = || {
+            json.clear();
+            document::append_item(&mut json, stored, *revision);
+            message.push(&json).map(|()| Bytes::from(message.take()))
+        };
+        let item = cache.get_or_insert_with(&key, encode);
+        items.push(item.map_err(|error| Status::internal(&error.to_string()))?);
     }
-    let gvk = kind.gvk();
-    Some(Ok(envelope(&super::list_kind(kind), gvk.api_version(), &message.finish())))
+    let length = head.len() + items.iter().map(Bytes::len).sum::<usize>();
+    let (api_version, kind) = (call.kind.gvk().api_version(), super::list_kind(&call.kind));
+    let (before, after) = codec::envelope_around(&TypeMeta { api_version, kind }, length);
+    let write = |out: &mut BytesMut, _, item: Bytes| {
+        out.extend_from_slice(&item);
+        Ok(())
+    };
+    Ok(ListBody::new(&[before, head].concat(), items, write, after))
 }
 
 fn envelope(kind: &str, api_version: impl Into<String>, message: &[u8]) -> Bytes {

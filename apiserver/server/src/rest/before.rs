@@ -159,15 +159,13 @@ fn reset(ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
         }
         return;
     }
-    let status = object.get("status").cloned();
-    let metadata = object.get("metadata").cloned();
-    let mut kept = old.clone();
-    if let Some(map) = kept.as_object_mut() {
-        map.remove("status");
-        map.extend(status.map(|status| ("status".to_owned(), status)));
-        map.extend(metadata.map(|metadata| ("metadata".to_owned(), metadata)));
+    if let (Some(new), Some(old)) = (object.as_object_mut(), old.as_object()) {
+        let is_written = |key: &str| matches!(key, "status" | "metadata");
+        new.retain(|key, value| is_written(key) || old.get(key) == Some(value));
+        for (key, value) in old.iter().filter(|(key, _)| *key != "status") {
+            new.entry(key).or_insert_with(|| value.clone());
+        }
     }
-    *object = kept;
     let rules = ctx.kind.strategy.rules();
     if rules.status_reset_fields == api::patch::ResetFields::AllButStatus {
         for key in rules.status_kept_metadata {
@@ -186,7 +184,7 @@ fn counts(generation: Generation, new: &Value, old: &Value) -> bool {
         Generation::SpecAndLabels => "/metadata/labels",
         _ => "/spec",
     };
-    if new.pointer(also) != old.pointer(also) {
+    if fields::find(new, also) != fields::find(old, also) {
         return true;
     }
     let (Some(new), Some(old)) = (new.as_object(), old.as_object()) else { return false };

@@ -7,7 +7,7 @@ use super::list_options::{self, ListOptions, Match};
 use super::predicate::Predicate;
 use super::{Answer, Call, List, Payload, continue_token, get};
 
-use crate::storage::{self, Range, keys};
+use crate::storage::{self, keys, pages::Pages};
 
 /// Items per read from the store.
 const CHUNK: usize = 500;
@@ -37,78 +37,60 @@ pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Sta
     let predicate = Predicate::new(&call.kind, options)?;
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
     let plan = plan(call, options, &prefix).await?;
-    let (mut range, end) = narrow(call, &predicate, &prefix, &plan);
+    let mut pages = pages(call, &predicate, &prefix, &plan).await;
     let mut list = List::default();
-    let mut revision = plan.revision;
-    loop {
-        range.revision = revision;
-        range.limit = match (plan.limit, predicate.all()) {
+    let mut scanned = 0;
+    while pages.has_more() && (plan.limit == 0 || list.items.len() < plan.limit) {
+        if scanned > 0 {
+            tokio::task::yield_now().await;
+        }
+        let limit = match (plan.limit, predicate.all()) {
             (0, _) => CHUNK,
             (limit, true) => limit - list.items.len(),
             (limit, false) => CHUNK.max(limit),
         };
-        range.end = end.clone();
-        let page = call.server.storage.range(range.clone()).await;
-        let page = page.map_err(|error| gone(error, &plan))?;
-        if revision == 0 {
-            revision = page.revision;
-        }
-        let last = page.items.last().map(|item| item.key.clone());
-        let count = page.items.len();
-        for (at, item) in page.items.into_iter().enumerate() {
+        let items = pages.next(limit).await.map_err(|error| gone(error, &plan))?;
+        let count = items.len();
+        scanned += count;
+        for (at, item) in items.into_iter().enumerate() {
             if !predicate.matches(&item.value) {
                 continue;
             }
-            let key = item.key.clone();
             list.items.push((item.value, item.revision));
-            if plan.limit > 0 && list.items.len() == plan.limit {
-                let more = page.more || at + 1 < count;
-                let left = page.count.saturating_sub(at + 1);
-                finish(&mut list, more.then_some((&key, left)), &prefix, revision, &predicate);
-                return Ok(list);
+            if list.items.len() == plan.limit {
+                if at + 1 < count || pages.has_more() {
+                    let start = String::from_utf8_lossy(&item.key[prefix.len()..]);
+                    list.continue_token =
+                        continue_token::encode(&format!("{start}\0"), pages.revision());
+                }
+                break;
             }
         }
-        match last {
-            Some(last) if page.more => range.start = after(&last),
-            _ => break,
-        }
     }
-    list.revision = revision;
+    if predicate.all() && !list.continue_token.is_empty() {
+        list.remaining = Some(pages.count_rest().await.map_err(|error| gone(error, &plan))?);
+    }
+    call.server.selector_indexes.scanned(&call.kind.folder, predicate.terms(), scanned);
+    list.revision = pages.revision();
     Ok(list)
 }
 
-/// Sets continue token and remaining count of a page that its limit has ended.
-fn finish(
-    list: &mut List,
-    rest: Option<(&Bytes, usize)>,
-    prefix: &Bytes,
-    revision: i64,
-    predicate: &Predicate,
-) {
-    list.revision = revision;
-    let Some((key, left)) = rest else { return };
-    let start = String::from_utf8_lossy(&key[prefix.len()..]);
-    list.continue_token = continue_token::encode(&format!("{start}\0"), revision);
-    list.remaining = predicate.all().then_some(left);
-}
-
-/// Next possible key.
-fn after(key: &Bytes) -> Bytes {
-    let mut next = key.to_vec();
-    next.push(0);
-    next.into()
-}
-
-/// Range to read: the whole prefix, or the object that the field selector names.
-fn narrow(call: &Call, predicate: &Predicate, prefix: &Bytes, plan: &Plan) -> (Range, Bytes) {
-    let mut range = Range { start: plan.start.clone(), ..Range::default() };
-    let mut end = keys::prefix_end(prefix);
+/// Objects to read: the one that the field selector names, those that an index finds, or all.
+async fn pages(call: &Call, predicate: &Predicate, prefix: &Bytes, plan: &Plan) -> Pages {
+    let storage = call.server.storage.clone();
     let one = !call.kind.resource.namespaced || !call.namespace().is_empty();
     if let Some(name) = predicate.only_name().filter(|_| one && plan.from.is_none()) {
-        range.start = call.key(call.namespace(), name);
-        end = after(&range.start);
+        let key = call.key(call.namespace(), name);
+        return Pages::of_range(storage, key.clone()..keys::after(&key), plan.revision);
     }
-    (range, end)
+    let (start, end) = (plan.start.clone(), keys::prefix_end(prefix));
+    let (indexes, folder) = (&call.server.selector_indexes, &call.kind.folder);
+    if plan.revision == 0
+        && let Some(found) = indexes.candidates(folder, predicate.terms(), (&start, &end)).await
+    {
+        return Pages::of_keys(storage, found.keys, found.revision);
+    }
+    Pages::of_range(storage, start..end, plan.revision)
 }
 
 /// Determines revision, limit and start from the options.

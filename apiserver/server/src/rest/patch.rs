@@ -214,7 +214,7 @@ impl Patcher<'_> {
         let null = Value::Null;
         let live = current.unwrap_or(&null);
         let ty = self.call.kind.ty();
-        let new = match self.patch.as_ref().map_err(Clone::clone)? {
+        let mut new = match self.patch.as_ref().map_err(Clone::clone)? {
             Patch::Json(patch) => {
                 let new = patch.apply(live).map_err(refused)?;
                 if !new.is_object() {
@@ -247,13 +247,12 @@ impl Patcher<'_> {
             }
             Patch::Apply(config) => self.applied(current, versions, config)?,
         };
-        let mut new = new;
         self.settle(&mut new)?;
         Ok(new)
     }
 
     fn settle(&self, new: &mut Value) -> Result<(), Status> {
-        let entries = new.pointer("/metadata/managedFields").cloned();
+        let entries = fields::remove(new, "/metadata/managedFields");
         input::settle(new, &self.call.kind)?;
         if let Some(entries) = entries {
             fields::set(new, "/metadata/managedFields", entries);
@@ -274,11 +273,21 @@ impl Patcher<'_> {
     }
 
     /// Decodes a patched document; errors quote it.
-    fn decode(&self, new: Value, quote: &dyn Fn(&Value) -> String) -> Result<Value, Status> {
+    fn decode(&self, mut new: Value, quote: &dyn Fn(&Value) -> String) -> Result<Value, Status> {
         if let Some(why) = self.wrong_kind(&new) {
             return Err(unfit(&quote(&new), &why));
         }
-        let entries = new.pointer("/metadata/managedFields").and_then(Value::as_array);
+        let is_typed =
+            self.call.kind.is_built_in() && !matches!(fields::text(&new, "/apiVersion"), "" | "/");
+        // Nothing needs to be quoted then, so the document needs no copy.
+        if is_typed
+            && self.problems.is_empty()
+            && codec::complete_in_place(self.call.kind.ty(), &mut new)
+        {
+            self.call.empty_lists.lock().clear();
+            return Ok(new);
+        }
+        let entries = fields::get(&new, "/metadata/managedFields").as_array();
         let emptied = entries.is_some_and(Vec::is_empty);
         let strictness = match self.options.strictness {
             Strictness::Ignore => Strictness::Ignore,

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::list_options::ListOptions;
 use crate::document;
 use crate::kind::Kind;
+use crate::selector_index::{Attribute, Term};
 use crate::strategy::{FieldSelectorError, Rules};
 
 /// Compiled selectors. They parse stored objects only as far as needed.
@@ -20,6 +21,8 @@ pub(crate) struct Predicate {
     deep: bool,
     /// JSON text that every selected object contains. Most other objects are excluded by it without being parsed.
     texts: Vec<Finder<'static>>,
+    /// Requirements that an index may serve, the most selective first.
+    terms: Vec<Term>,
 }
 
 impl Predicate {
@@ -36,7 +39,10 @@ impl Predicate {
             }
         }
         let texts = texts(options.labels.as_ref(), options.fields.as_ref());
+        // A conversion webhook may change labels.
+        let terms = if kind.has_conversion_webhook() { Vec::new() } else { terms(&rules, options) };
         Ok(Self {
+            terms,
             rules,
             labels: options.labels.clone(),
             fields: options.fields.clone(),
@@ -47,6 +53,10 @@ impl Predicate {
 
     pub(crate) fn all(&self) -> bool {
         self.labels.is_none() && self.fields.is_none()
+    }
+
+    pub(crate) fn terms(&self) -> &[Term] {
+        &self.terms
     }
 
     /// Whether objects must be parsed whole; watchers share the result.
@@ -68,7 +78,7 @@ impl Predicate {
             return false;
         }
         if self.deep {
-            return serde_json::from_slice(stored).is_ok_and(|object| self.matches_object(&object));
+            return self.matches_stored_fields(stored).unwrap_or(false);
         }
         let Ok(head) = document::head(stored) else { return false };
         let metadata = head.metadata;
@@ -81,6 +91,18 @@ impl Predicate {
                     _ => String::new(),
                 })
             })
+    }
+
+    /// [`matches`](Self::matches) for any field. Parses only the value of the indexed field if there is no other.
+    fn matches_stored_fields(&self, stored: &[u8]) -> Result<bool, serde_json::Error> {
+        let only_indexed = self.fields.as_ref().zip(self.rules.indexed_field);
+        match only_indexed.filter(|(fields, indexed)| fields.paths().all(|path| path == *indexed)) {
+            Some((fields, indexed)) if self.labels.is_none() => {
+                let value = document::text_at(stored, indexed)?;
+                Ok(fields.matches(|_| value.clone()))
+            }
+            _ => Ok(self.matches_object(&serde_json::from_slice(stored)?)),
+        }
     }
 
     /// Whether a parsed object is selected.
@@ -96,11 +118,7 @@ impl Predicate {
     }
 
     fn matches_with(&self, labels: &Value, field: impl Fn(&str) -> String) -> bool {
-        let labelled = self.labels.as_ref().is_none_or(|selector| {
-            let map = labels.as_object().into_iter().flatten();
-            let map = map.map(|(k, v)| (k.clone(), v.as_str().unwrap_or_default().to_owned()));
-            selector.matches(&map.collect())
-        });
+        let labelled = self.labels.as_ref().is_none_or(|wanted| wanted.matches_value(Some(labels)));
         labelled
             && self.fields.as_ref().is_none_or(|fields| {
                 fields.matches(|label| field(&(self.rules.field_label)(label)))
@@ -113,9 +131,9 @@ impl Predicate {
             fields.paths().eq(["metadata.name"]) && fields.exact("metadata.name").is_some()
         });
         if only && self.labels.is_none() {
-            Self { fields: None, texts: Vec::new(), ..self }
+            Self { fields: None, texts: Vec::new(), terms: Vec::new(), ..self }
         } else {
-            self
+            Self { terms: Vec::new(), ..self }
         }
     }
 
@@ -125,14 +143,32 @@ impl Predicate {
     }
 }
 
+/// Labels that a selector requires to have one value, with that value.
+fn exact_labels(labels: Option<&Labels>) -> impl Iterator<Item = (&str, &str)> {
+    labels.into_iter().flat_map(Labels::requirements).filter_map(|requirement| {
+        let is_exact = matches!(
+            requirement.operator,
+            Operator::Equals | Operator::DoubleEquals | Operator::In
+        );
+        let [value] = &requirement.values[..] else { return None };
+        is_exact.then_some((requirement.key.as_str(), value.as_str()))
+    })
+}
+
+fn terms(rules: &Rules, options: &ListOptions) -> Vec<Term> {
+    let field = rules
+        .indexed_field
+        .and_then(|path| Some((Attribute::Field(path), options.fields.as_ref()?.exact(path)?)));
+    let labels = exact_labels(options.labels.as_ref());
+    let labels = labels.map(|(key, value)| (Attribute::Label(key.into()), value));
+    let all = field.into_iter().chain(labels).filter(|(_, value)| !value.is_empty());
+    all.map(|(attribute, value)| Term { attribute, value: value.into() }).collect()
+}
+
 /// Texts of the stored JSON that all objects contain which the selectors select.
 fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static>> {
     let label = |(key, value): (&str, &str)| format!("{}:{}", Value::from(key), Value::from(value));
-    let labels = labels.into_iter().flat_map(Labels::requirements).filter_map(|requirement| {
-        let exact = matches!(requirement.operator, Operator::Equals | Operator::DoubleEquals);
-        let value = requirement.values.first().filter(|_| exact)?;
-        Some(label((&requirement.key, value)))
-    });
+    let labels = exact_labels(labels).map(label);
     let fields = fields.into_iter().flat_map(Fields::exact_terms).filter_map(|(_, value)| {
         // Numbers and booleans have no quotes, empty texts and defaults may be missing, lists are joined.
         let is_text = !value.is_empty() && serde_json::from_str::<Value>(value).is_err();
@@ -141,12 +177,19 @@ fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static
     labels.chain(fields).map(|text| Finder::new(&text).into_owned()).collect()
 }
 
-/// Reduces an object to what selectors can name: its labels and the values of its selectable fields.
-pub(crate) fn attributes(kind: &Kind, object: &Value) -> Value {
+/// Reduces a stored object to what selectors can name: its labels and the values of its selectable fields, which are
+/// only name and namespace unless `is_deep`. `None` if it is unreadable.
+pub(crate) fn attributes(kind: &Kind, stored: &[u8], is_deep: bool) -> Option<Value> {
+    if !is_deep {
+        let document::HeadMeta { name, namespace, labels } = document::head(stored).ok()?.metadata;
+        let fields = json!({"metadata.name": name, "metadata.namespace": namespace});
+        return Some(json!({"labels": labels, "fields": fields}));
+    }
+    let object: &Value = &serde_json::from_slice(stored).ok()?;
     let rules = kind.strategy.rules();
     let field = |label: &&str| ((*label).to_owned(), value(&rules, object, label).into());
     let fields: Map<String, Value> = kind.resource.selectable_fields.iter().map(field).collect();
-    json!({"labels": object["metadata"]["labels"], "fields": fields})
+    Some(json!({"labels": object["metadata"]["labels"], "fields": fields}))
 }
 
 /// Value of a selectable field.
@@ -205,7 +248,8 @@ mod tests {
                 "{labels} {fields}"
             );
             assert_eq!(
-                predicate.matches_attributes(&attributes(&pods, &pod)),
+                predicate
+                    .matches_attributes(&attributes(&pods, &stored, predicate.deep).expect("JSON")),
                 predicate.matches(&stored)
             );
             predicate.matches(&stored)

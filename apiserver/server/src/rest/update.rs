@@ -201,18 +201,23 @@ pub(crate) fn goes(ctx: &Ctx<'_>, object: &Value) -> bool {
 
 /// Whether objects are equal except for times in managed fields; such an update is not stored.
 fn same(new: &Value, old: &Value) -> bool {
-    if new == old {
-        return true;
-    }
-    let without = |object: &Value| {
-        let mut object = object.clone();
-        for entry in fields::list_mut(&mut object, "/metadata/managedFields") {
-            fields::remove(entry, "/time");
+    let entries = |new: &Value, old: &Value| match (new.as_array(), old.as_array()) {
+        (Some(new), Some(old)) => {
+            let mut pairs = new.iter().zip(old);
+            new.len() == old.len() && pairs.all(|(new, old)| same_except(new, old, "time"))
         }
-        object
+        _ => new == old,
     };
-    let rest = |object: &Value| object.get("spec").cloned();
-    rest(new) == rest(old) && without(new) == without(old)
+    let (meta, old_meta) = (&new["metadata"], &old["metadata"]);
+    same_except(meta, old_meta, "managedFields")
+        && same_except(new, old, "metadata")
+        && entries(&meta["managedFields"], &old_meta["managedFields"])
+}
+
+/// Whether objects are equal except for one field.
+fn same_except(new: &Value, old: &Value, ignored: &str) -> bool {
+    let [new, old] = [new, old].map(|one| fields::entries(one, "").filter(|(k, _)| *k != ignored));
+    new.eq(old)
 }
 
 enum Fresh {

@@ -17,18 +17,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+use self::encode::{EVENT_OVERHEAD_BYTES, Encoder};
+use self::shared::Kind;
 use self::shared::SharedEvents;
-use self::{encode::Encoder, shared::Kind};
 use super::list_options::{self, ListOptions};
 use super::predicate::{self, Predicate};
 use super::{Answer, Call, Payload, get};
 use crate::conversion;
-use crate::storage::{self, Batch, Event, Range, Watch, keys};
+use crate::storage::{self, Batch, Event, Watch, keys, pages::Pages};
 
 /// Interval of bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// Initial objects per read from the store.
-const CHUNK: usize = 200;
+const CHUNK: usize = 100;
 /// Size from which a frame is sent.
 const FRAME_BYTES: usize = 32 * 1024;
 
@@ -60,6 +61,7 @@ async fn open(
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
     let (start, end) = bounds(call, &predicate, &prefix);
     let predicate = if start == prefix { predicate } else { predicate.within_name() };
+    let (indexes, folder) = (&call.server.selector_indexes, &call.kind.folder);
     let mut first = None;
     let mut since = wanted;
     if initial || wanted == 0 {
@@ -68,22 +70,29 @@ async fn open(
             0 => since = storage.revision(),
             _ => {
                 if let Err(status) = get::wait_for(call, wanted).await {
-                    return Ok(Session::failed(call, options, predicate, storage, status));
+                    return Ok(Session::failed(call, options, predicate, status));
                 }
                 since = storage.revision();
             }
         }
-        first = initial.then(|| start.clone());
+        if initial {
+            let pages = match indexes.candidates(folder, predicate.terms(), (&start, &end)).await {
+                Some(found) => Pages::of_keys(storage.clone(), found.keys, found.revision),
+                None => Pages::of_range(storage.clone(), start.clone()..end.clone(), since),
+            };
+            since = pages.revision();
+            first = Some(Box::new(pages));
+        }
     }
-    let watch = match storage.watch(start, end.clone(), since + 1).await {
+    let watch = match indexes.watch(folder, predicate.terms(), (start, end), since + 1).await {
         Ok(watch) => watch,
         Err(storage::Error::Compacted) => {
-            return Ok(Session::failed(call, options, predicate, storage, expired(since)));
+            return Ok(Session::failed(call, options, predicate, expired(since)));
         }
         Err(error) => return Err(error.into()),
     };
-    let mut session = Session::new(call, options, predicate, storage, Some(watch));
-    session.initial = first.map(|start| Initial { start, end, revision: since });
+    let mut session = Session::new(call, options, predicate, Some(watch));
+    session.initial = first;
     session.announce = initial && options.bookmarks;
     session.seen = since;
     session.told = since;
@@ -96,9 +105,8 @@ fn bounds(call: &Call, predicate: &Predicate, prefix: &Bytes) -> (Bytes, Bytes) 
     match predicate.only_name().filter(|_| one) {
         Some(name) => {
             let key = call.key(call.namespace(), name);
-            let mut end = key.to_vec();
-            end.push(0);
-            (key, end.into())
+            let end = keys::after(&key);
+            (key, end)
         }
         None => (prefix.clone(), keys::prefix_end(prefix)),
     }
@@ -140,21 +148,14 @@ async fn convert(kind: &crate::kind::Kind, events: &mut [Event]) -> Result<(), S
     Ok(())
 }
 
-/// Initial objects that are still to be sent.
-struct Initial {
-    start: Bytes,
-    end: Bytes,
-    revision: i64,
-}
-
 struct Session {
-    storage: storage::Shared,
     watch: Option<Box<dyn Watch>>,
     kind: Arc<crate::kind::Kind>,
     predicate: Predicate,
     shared: Arc<SharedEvents>,
     encoder: Encoder,
-    initial: Option<Initial>,
+    /// Initial objects that are still to be sent.
+    initial: Option<Box<Pages>>,
     /// The bookmark after the initial objects is still to be sent.
     announce: bool,
     bookmarks: bool,
@@ -175,7 +176,6 @@ impl Session {
         call: &Call,
         options: &ListOptions,
         predicate: Predicate,
-        storage: storage::Shared,
         watch: Option<Box<dyn Watch>>,
     ) -> Self {
         let random = || 1800 + rand::rng().random_range(0..1800);
@@ -183,7 +183,6 @@ impl Session {
         let now = Instant::now();
         let shared = Arc::clone(&call.server.shared_events);
         Self {
-            storage,
             watch,
             kind: call.kind.clone(),
             predicate,
@@ -203,14 +202,8 @@ impl Session {
         }
     }
 
-    fn failed(
-        call: &Call,
-        options: &ListOptions,
-        predicate: Predicate,
-        storage: storage::Shared,
-        status: Status,
-    ) -> Self {
-        let mut session = Self::new(call, options, predicate, storage, None);
+    fn failed(call: &Call, options: &ListOptions, predicate: Predicate, status: Status) -> Self {
+        let mut session = Self::new(call, options, predicate, None);
         session.failure = Some(status);
         session
     }
@@ -225,7 +218,7 @@ impl Session {
                 self.over = true;
                 return Some(self.encoder.error(&status));
             }
-            if let Some(frame) = self.initial().await {
+            if let Some(frame) = self.next_initial().await {
                 return Some(frame);
             }
             if self.failure.is_some() {
@@ -245,59 +238,40 @@ impl Session {
     }
 
     /// Returns a frame of initial objects.
-    async fn initial(&mut self) -> Option<Bytes> {
-        loop {
-            let initial = self.initial.as_ref()?;
-            let range = Range {
-                start: initial.start.clone(),
-                end: initial.end.clone(),
-                limit: CHUNK,
-                revision: initial.revision,
-                count_only: false,
-            };
-            let since = initial.revision;
-            let page = match self.storage.range(range).await {
-                Ok(page) => page,
-                Err(storage::Error::Compacted) => {
-                    self.failure = Some(expired(since));
-                    self.initial = None;
-                    return None;
+    async fn next_initial(&mut self) -> Option<Bytes> {
+        while self.initial.as_ref()?.has_more() {
+            // In a box: a watch waits for most of its life, and would keep the memory.
+            match Box::pin(self.read_initial()).await {
+                Ok(frame) if frame.is_empty() => {}
+                Ok(frame) => return Some(frame),
+                Err(status) => {
+                    self.failure = Some(status);
+                    break;
                 }
-                Err(error) => {
-                    self.failure = Some(error.into());
-                    self.initial = None;
-                    return None;
-                }
-            };
-            let last = page.items.last().map(|item| item.key.clone());
-            let mut items: Vec<(Bytes, i64)> =
-                page.items.into_iter().map(|item| (item.value, item.revision)).collect();
-            if let Err(status) = conversion::to_version(&self.kind, &mut items).await {
-                self.failure = Some(status);
-                self.initial = None;
-                return None;
-            }
-            let frame = self.frame_of(&items);
-            match last {
-                Some(last) if page.more => {
-                    let mut start = last.to_vec();
-                    start.push(0);
-                    if let Some(initial) = &mut self.initial {
-                        initial.start = start.into();
-                    }
-                }
-                _ => self.initial = None,
-            }
-            if !frame.is_empty() {
-                return Some(frame);
             }
         }
+        self.initial = None;
+        None
+    }
+
+    async fn read_initial(&mut self) -> Result<Bytes, Status> {
+        let Some(pages) = &mut self.initial else { return Ok(Bytes::new()) };
+        let items = pages.next(CHUNK).await.map_err(|error| match error {
+            storage::Error::Compacted => expired(pages.revision()),
+            error => error.into(),
+        })?;
+        let mut items: Vec<_> = items.into_iter().map(|item| (item.value, item.revision)).collect();
+        conversion::to_version(&self.kind, &mut items).await?;
+        tokio::task::consume_budget().await;
+        Ok(self.frame_of(&items))
     }
 
     fn frame_of(&self, items: &[(Bytes, i64)]) -> Bytes {
-        let mut frame = BytesMut::new();
+        let bytes = |(value, _): &(Bytes, i64)| value.len() + EVENT_OVERHEAD_BYTES;
+        let capacity = if self.predicate.all() { items.iter().map(bytes).sum() } else { 0 };
+        let mut frame = BytesMut::with_capacity(capacity);
         for (value, revision) in items.iter().filter(|(value, _)| self.predicate.matches(value)) {
-            frame.extend_from_slice(&self.encoder.event(Kind::Added, value, *revision));
+            self.encoder.append(&mut frame, Kind::Added, value, *revision);
         }
         frame.freeze()
     }
@@ -329,12 +303,13 @@ impl Session {
     fn classify(&self, event: &Event) -> Option<(Kind, Bytes)> {
         let matches = |value: &Bytes, revision: i64| {
             // Versions of a custom resource differ in their selectable fields, so their watchers share nothing.
-            if self.predicate.is_deep() && self.kind.is_built_in() {
+            if !self.predicate.all() && self.kind.is_built_in() {
                 if !self.predicate.may_match(value) {
                     return false;
                 }
-                let attributes = |object| predicate::attributes(&self.kind, &object);
-                let tree = self.shared.tree((&event.key, revision), value, attributes);
+                let is_deep = self.predicate.is_deep();
+                let attributes = || predicate::attributes(&self.kind, value, is_deep);
+                let tree = self.shared.tree((&event.key, revision, is_deep), attributes);
                 return tree.is_some_and(|tree| self.predicate.matches_attributes(&tree));
             }
             self.predicate.matches(value)
@@ -363,7 +338,7 @@ impl Session {
             biased;
             batch = watch.next() => match batch {
                 Some(Batch::Events { revision, mut events }) => {
-                    if let Err(status) = convert(&self.kind, &mut events).await {
+                    if let Err(status) = Box::pin(convert(&self.kind, &mut events)).await {
                         self.failure = Some(status);
                         return None;
                     }

@@ -8,15 +8,17 @@ use store::{Handle, WatchBatch, WatchSpec, Watcher};
 use tokio::sync::{broadcast, watch};
 use tonic::Code;
 
+use super::shared_lease::SharedLease;
 use super::{Batch, Compare, Error, Event, Got, Item, Outcome, Page, Range, Storage, Txn, Watch};
 
 pub struct Embedded {
     handle: Handle,
+    lease: SharedLease,
 }
 
 impl Embedded {
     pub fn new(handle: Handle) -> Self {
-        Self { handle }
+        Self { handle, lease: SharedLease::default() }
     }
 }
 
@@ -109,6 +111,27 @@ pub(super) fn outcome(response: pb::TxnResponse) -> Outcome {
     Outcome::Failed(current.collect())
 }
 
+fn range_request(range: Range) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: range.start,
+        range_end: range.end,
+        limit: i64::try_from(range.limit).unwrap_or(0),
+        revision: range.revision,
+        count_only: range.count_only,
+        serializable: true,
+        ..Default::default()
+    }
+}
+
+fn page(response: pb::RangeResponse) -> Page {
+    Page {
+        revision: revision(response.header.as_ref()),
+        more: response.more,
+        count: usize::try_from(response.count).unwrap_or(0),
+        items: response.kvs.into_iter().map(item).collect(),
+    }
+}
+
 #[async_trait]
 impl Storage for Embedded {
     async fn barrier(&self) -> Result<i64, Error> {
@@ -128,22 +151,11 @@ impl Storage for Embedded {
     }
 
     async fn range(&self, range: Range) -> Result<Page, Error> {
-        let request = pb::RangeRequest {
-            key: range.start,
-            range_end: range.end,
-            limit: i64::try_from(range.limit).unwrap_or(0),
-            revision: range.revision,
-            count_only: range.count_only,
-            serializable: true,
-            ..Default::default()
-        };
-        let response = self.handle.range(request).await.map_err(repeatable)?;
-        Ok(Page {
-            revision: revision(response.header.as_ref()),
-            more: response.more,
-            count: usize::try_from(response.count).unwrap_or(0),
-            items: response.kvs.into_iter().map(item).collect(),
-        })
+        self.handle.range(range_request(range)).await.map(page).map_err(repeatable)
+    }
+
+    async fn scan(&self, range: Range) -> Result<Page, Error> {
+        self.handle.range_uncounted(range_request(range)).await.map(page).map_err(repeatable)
     }
 
     async fn txn(&self, txn: Txn) -> Result<Outcome, Error> {
@@ -162,7 +174,10 @@ impl Storage for Embedded {
     }
 
     async fn lease(&self, seconds: i64) -> Result<i64, Error> {
-        Ok(self.handle.lease_grant(seconds, 0).await.map_err(repeatable)?.id)
+        let grant = |seconds| async move {
+            Ok(self.handle.lease_grant(seconds, 0).await.map_err(repeatable)?.id)
+        };
+        self.lease.get(seconds, grant).await
     }
 
     async fn lease_keep_alive(&self, id: i64) -> Result<(), Error> {

@@ -129,6 +129,22 @@ impl Encrypted {
         Ok(item)
     }
 
+    async fn open_page(&self, mut page: Page) -> Result<Page, Error> {
+        let rules = self.rules.load_full();
+        let is_large = page.items.len() >= LARGE_PAGE && !rules.is_empty();
+        let opening = async {
+            for item in page.items.iter_mut().filter(|item| !is_plain(&rules, &item.value)) {
+                item.value = self.open(&item.key, std::mem::take(&mut item.value)).await?;
+            }
+            Ok::<_, Error>(())
+        };
+        match is_large {
+            true => stdx::task::poll_in_place(opening).await?,
+            false => opening.await?,
+        }
+        Ok(page)
+    }
+
     async fn open_found(&self, item: Option<Item>) -> Result<Option<Item>, Error> {
         match item {
             Some(item) => self.open_item(item).await.map(Some),
@@ -204,19 +220,11 @@ impl Storage for Encrypted {
     }
 
     async fn range(&self, range: Range) -> Result<Page, Error> {
-        let mut page = self.inner.range(range).await?;
-        let is_large = page.items.len() >= LARGE_PAGE && !self.rules.load().is_empty();
-        let opening = async {
-            for item in &mut page.items {
-                item.value = self.open(&item.key, std::mem::take(&mut item.value)).await?;
-            }
-            Ok::<_, Error>(())
-        };
-        match is_large {
-            true => stdx::task::poll_in_place(opening).await?,
-            false => opening.await?,
-        }
-        Ok(page)
+        self.open_page(self.inner.range(range).await?).await
+    }
+
+    async fn scan(&self, range: Range) -> Result<Page, Error> {
+        self.open_page(self.inner.scan(range).await?).await
     }
 
     async fn txn(&self, mut txn: Txn) -> Result<Outcome, Error> {

@@ -19,7 +19,6 @@ mod tests;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,16 +31,11 @@ use tonic::Status;
 
 use self::endpoints::{Endpoints, Failure, RETRY_DELAY, WRITE_TIMEOUT};
 use self::prefix::Prefix;
+use super::shared_lease::SharedLease;
 use super::{Error, Got, Outcome, Page, Range, Storage, Txn, Watch, embedded};
 
 /// Total timeout of a request, including retries on other endpoints.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Minimum TTL in seconds of leases that several keys share; events have such TTLs.
-const SHARED_LEASE_MIN_TTL: i64 = 600;
-/// Time for which a shared lease is attached to further keys.
-const SHARED_LEASE_TIME: Duration = Duration::from_secs(60);
-/// Maximum number of keys per shared lease.
-const SHARED_LEASE_MAX_KEYS: usize = 1000;
 
 /// Endpoints and credentials of the store.
 #[derive(Debug, Clone)]
@@ -68,14 +62,6 @@ impl Config {
     }
 }
 
-/// Lease shared by several keys.
-struct Lease {
-    seconds: i64,
-    id: i64,
-    until: Instant,
-    keys: usize,
-}
-
 /// State shared by requests, watches and the compactor.
 struct Inner {
     endpoints: Endpoints,
@@ -83,7 +69,7 @@ struct Inner {
     /// Highest revision in any response.
     known: AtomicI64,
     leading: Sender<bool>,
-    lease: Mutex<Option<Lease>>,
+    lease: SharedLease,
 }
 
 pub struct Etcd(Arc<Inner>);
@@ -179,18 +165,6 @@ impl Inner {
         self.learn(response.header.as_ref());
         Ok(response.id)
     }
-
-    /// Lease of other keys with the same TTL, if one can take another key.
-    fn shared(&self, seconds: i64) -> Option<i64> {
-        let mut lease = self.lease.lock();
-        let lease = lease.as_mut().filter(|lease| {
-            lease.seconds == seconds
-                && lease.keys < SHARED_LEASE_MAX_KEYS
-                && Instant::now() < lease.until
-        })?;
-        lease.keys += 1;
-        Some(lease.id)
-    }
 }
 
 impl Etcd {
@@ -201,7 +175,7 @@ impl Etcd {
             prefix: Prefix::new(&config.prefix),
             known: AtomicI64::new(0),
             leading: Sender::new(false),
-            lease: Mutex::new(None),
+            lease: SharedLease::default(),
         });
         inner.barrier().await?;
         if !config.compaction.is_zero() {
@@ -280,17 +254,7 @@ impl Storage for Etcd {
     }
 
     async fn lease(&self, seconds: i64) -> Result<i64, Error> {
-        if seconds < SHARED_LEASE_MIN_TTL {
-            return self.0.grant(seconds).await;
-        }
-        if let Some(id) = self.0.shared(seconds) {
-            return Ok(id);
-        }
-        let spare = i64::try_from(SHARED_LEASE_TIME.as_secs()).unwrap_or(0);
-        let id = self.0.grant(seconds + spare).await?;
-        let until = Instant::now() + SHARED_LEASE_TIME;
-        *self.0.lease.lock() = Some(Lease { seconds, id, until, keys: 1 });
-        Ok(id)
+        self.0.lease.get(seconds, |seconds| self.0.grant(seconds)).await
     }
 
     async fn lease_keep_alive(&self, id: i64) -> Result<(), Error> {

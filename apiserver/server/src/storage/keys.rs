@@ -57,6 +57,11 @@ pub(crate) fn fence(namespace: &str, name: &str) -> Bytes {
     format!("/trireme/fences/{namespace}/{name}").into()
 }
 
+/// Next possible key.
+pub(crate) fn after(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// First key after all keys with this prefix.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();

@@ -52,7 +52,7 @@ pub(super) async fn parameters(
             };
             let all = lookup::all(review.call, resource.group, resource.plural, namespace).await?;
             let matches = |object: &Value| labels.matches_value(object.pointer("/metadata/labels"));
-            all.into_iter().filter(matches).collect()
+            all.into_iter().filter(|object| matches(object)).collect()
         }
         name => {
             let object =
@@ -65,7 +65,7 @@ pub(super) async fn parameters(
     }
     let mut converted = Vec::with_capacity(objects.len());
     for object in objects {
-        converted.push(conversion::object_to(found, object).await?);
+        converted.push(conversion::object_to(found, Value::clone(&object)).await?);
     }
     Ok(Ok(converted))
 }

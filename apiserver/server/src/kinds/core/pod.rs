@@ -44,6 +44,7 @@ impl Strategy for Pod {
                 &["metadata", "ownerReferences"],
             ]),
             field_value,
+            indexed_field: Some("spec.nodeName"),
             ..Rules::DEFAULT
         }
     }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::done;
 use crate::admission::{self, Operation};
+use crate::document;
 use crate::fields;
 use crate::request_info::Subresource;
 use crate::rest::commit::{self, Committed, Write};
@@ -144,10 +145,9 @@ fn check_pod(pod: &Value) -> Result<(), Status> {
 async fn topology(call: &Call, node: &str) -> Result<Vec<(String, Value)>, Status> {
     let key = keys::object(&keys::folder("", "nodes"), "", node);
     let Some(item) = call.server.storage.get_local(&key).await?.item else { return Ok(Vec::new()) };
-    let node: Value = serde_json::from_slice(&item.value).unwrap_or_default();
-    let labels = node.pointer("/metadata/labels").and_then(Value::as_object);
-    let labels = labels.into_iter().flatten().filter(|(key, _)| TOPOLOGY.contains(&key.as_str()));
-    Ok(labels.map(|(key, value)| (key.clone(), value.clone())).collect())
+    let labels = document::head(&item.value).unwrap_or_default().metadata.labels;
+    let labels = labels.into_iter().filter(|(key, _)| TOPOLOGY.contains(&key.as_str()));
+    Ok(labels.map(|(key, value)| (key, value.into())).collect())
 }
 
 /// Sets the node of a Pod.

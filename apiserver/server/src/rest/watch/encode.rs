@@ -16,6 +16,8 @@ use crate::respond::{self, stored_protobuf};
 use crate::storage::Event;
 
 const INITIAL_END: &str = "k8s.io/initial-events-end";
+/// Upper bound of the bytes that an event in JSON has besides the stored object.
+pub(super) const EVENT_OVERHEAD_BYTES: usize = 96;
 
 /// Encoder of one watch.
 pub(super) struct Encoder {
@@ -60,16 +62,37 @@ impl Encoder {
         self.shared.get(key, || self.event(kind, value, event.revision))
     }
 
-    pub(super) fn event(&self, kind: Kind, value: &[u8], revision: i64) -> Bytes {
-        let plain = self.form == Form { pretty: self.form.pretty, ..Form::default() };
-        if plain {
-            let mut out = BytesMut::with_capacity(value.len() + 96);
-            out.put_slice(b"{\"type\":\"");
-            out.put_slice(kind.name().as_bytes());
-            out.put_slice(b"\",\"object\":");
-            document::append(&mut out, value, revision);
-            out.put_slice(b"}\n");
+    fn is_plain(&self) -> bool {
+        self.form == Form { pretty: self.form.pretty, ..Form::default() }
+    }
+
+    /// Appends an event to a frame.
+    pub(super) fn append(&self, out: &mut BytesMut, kind: Kind, value: &[u8], revision: i64) {
+        if !self.is_plain() {
+            return out.put_slice(&self.event(kind, value, revision));
+        }
+        begin_event(out, kind);
+        document::append(out, value, revision);
+        out.put_slice(b"}\n");
+    }
+
+    fn event(&self, kind: Kind, value: &[u8], revision: i64) -> Bytes {
+        if self.is_plain() {
+            let mut out = BytesMut::with_capacity(value.len() + EVENT_OVERHEAD_BYTES);
+            self.append(&mut out, kind, value, revision);
             return out.freeze();
+        }
+        if self.form
+            == (Form { pretty: self.form.pretty, shape: Shape::Partial, ..Form::default() })
+        {
+            let mut out = BytesMut::new();
+            begin_event(&mut out, kind);
+            if let Err(error) = respond::append_partial(&mut out, value, revision) {
+                return self.error(&Status::internal(&error.to_string()));
+            }
+            out.put_slice(b"}\n");
+            // The buffer has grown by doubling, and shared events are kept.
+            return Bytes::copy_from_slice(&out);
         }
         if let Some(object) = stored_protobuf::object(self.form, &self.kind, value, revision) {
             return delimited(&codec::encode_watch_event(kind.name(), &object));
@@ -144,6 +167,13 @@ impl Encoder {
         out.push(b'\n');
         out.into()
     }
+}
+
+/// Appends the JSON of an event up to its object.
+fn begin_event(out: &mut BytesMut, kind: Kind) {
+    out.put_slice(b"{\"type\":\"");
+    out.put_slice(kind.name().as_bytes());
+    out.put_slice(b"\",\"object\":");
 }
 
 /// Prefixes a protobuf message with its length as four bytes, big-endian.

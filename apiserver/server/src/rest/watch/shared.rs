@@ -1,5 +1,5 @@
 //! Caches that watchers share. An event is encoded once for all watchers of the same representation, and an object is
-//! parsed once for all selectors that need it whole, such as those of node agents.
+//! parsed once for all selectors.
 //!
 //! Each cache is a table with one slot per hash: a newer entry replaces an older one, so that there is no eviction
 //! and little lock contention.
@@ -44,8 +44,8 @@ pub(crate) struct SharedEvents {
     trees: Vec<Mutex<Option<Tree>>>,
 }
 
-/// Key and revision of an object, with what selectors can name of it.
-type Tree = (Bytes, i64, Arc<Value>);
+/// Key and revision of an object, whether it was parsed whole, and what selectors can name of it.
+type Tree = (Bytes, i64, bool, Arc<Value>);
 
 impl Default for SharedEvents {
     fn default() -> Self {
@@ -57,24 +57,22 @@ impl Default for SharedEvents {
 }
 
 impl SharedEvents {
-    /// Returns a stored object, reduced by `visible`, from the cache or parsed; `None` if it is unreadable.
+    /// Returns a stored object, as `parse` reduces it, from the cache if it is there; `None` if it is unreadable.
     pub(crate) fn tree(
         &self,
-        (key, revision): (&Bytes, i64),
-        stored: &[u8],
-        visible: impl FnOnce(Value) -> Value,
+        (key, revision, is_deep): (&Bytes, i64, bool),
+        parse: impl FnOnce() -> Option<Value>,
     ) -> Option<Arc<Value>> {
         let mut hasher = DefaultHasher::new();
-        (key, revision).hash(&mut hasher);
+        (key, revision, is_deep).hash(&mut hasher);
         let at = usize::try_from(hasher.finish() % TREES as u64).unwrap_or(0);
-        if let Some((held, of, tree)) = &*self.trees[at].lock()
-            && held == key
-            && *of == revision
+        if let Some((held, of, was_deep, tree)) = &*self.trees[at].lock()
+            && (held, *of, *was_deep) == (key, revision, is_deep)
         {
             return Some(tree.clone());
         }
-        let tree = Arc::new(visible(serde_json::from_slice(stored).ok()?));
-        *self.trees[at].lock() = Some((key.clone(), revision, Arc::clone(&tree)));
+        let tree = Arc::new(parse()?);
+        *self.trees[at].lock() = Some((key.clone(), revision, is_deep, Arc::clone(&tree)));
         Some(tree)
     }
 
@@ -121,13 +119,10 @@ mod tests {
     fn an_object_is_parsed_once_for_all_watchers() {
         let shared = SharedEvents::default();
         let key = Bytes::from_static(b"/registry/pods/a/b");
-        let all = |object| object;
-        let one = shared.tree((&key, 1), b"{\"a\":1}", all).expect("readable");
-        // Parsing again would return another allocation.
-        let again = shared.tree((&key, 1), b"{}", all).expect("kept");
+        let one = shared.tree((&key, 1, true), || Some(json!(1))).expect("readable");
+        let again = shared.tree((&key, 1, true), || None).expect("kept");
         assert!(Arc::ptr_eq(&one, &again));
-        let later = shared.tree((&key, 2), b"{\"a\":2}", all).expect("readable");
-        assert_eq!(*later, json!({"a": 2}));
-        assert!(shared.tree((&key, 3), b"no json", all).is_none());
+        assert_eq!(shared.tree((&key, 2, true), || Some(json!(2))), Some(json!(2).into()));
+        assert!(shared.tree((&key, 2, false), || None).is_none());
     }
 }
