@@ -55,14 +55,16 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
     let elected = Shutdown::new();
     let mut tasks = Vec::new();
+    // Shared, so that each Pod is in memory once.
+    let informers = Informers::new(replica.controllers_client(), elected.clone());
     if wants("controllers") {
         let flags = args.elected.with_signing_authority(&args.api.cert_dir);
         let (name, services) = (&args.store.name, args.api.service_cluster_ip_range);
         let config = crate::controllers::configuration(flags, name, &args.api.ca_file(), services)?;
-        tasks.push(replica.controllers(config, elected.clone()));
+        tasks.push(replica.controllers(config, informers.clone(), elected.clone()));
     }
     if wants("scheduler") {
-        tasks.push(replica.scheduler(&args.store.name, elected.clone()));
+        tasks.push(replica.scheduler(&args.store.name, informers, elected.clone()));
     }
     crate::process_setup::notify_ready();
     let failed = tokio::select! {
@@ -118,11 +120,19 @@ impl Replica {
         Client::local(self.server.local(user, groups), user.rsplit(':').next().unwrap_or(user))
     }
 
+    /// The controllers need the combined permissions of many ServiceAccounts.
+    fn controllers_client(&self) -> Client {
+        self.client("system:kube-controller-manager", &["system:masters"])
+    }
+
     /// Starts the controllers, which work while they hold the leader Lease.
-    fn controllers(&self, config: Arc<Configuration>, shutdown: Shutdown) -> JoinHandle<()> {
-        // The controllers need the combined permissions of many ServiceAccounts.
-        let client = self.client("system:kube-controller-manager", &["system:masters"]);
-        let informers = Informers::new(client.clone(), shutdown.clone());
+    fn controllers(
+        &self,
+        config: Arc<Configuration>,
+        informers: Informers,
+        shutdown: Shutdown,
+    ) -> JoinHandle<()> {
+        let client = self.controllers_client();
         controllers::start_informers(&informers);
         let instance = config.get().instance.clone();
         let election = election::Config::new("kube-controller-manager", &instance);
@@ -135,9 +145,13 @@ impl Replica {
     }
 
     /// Starts the scheduler, which works while it holds the leader Lease.
-    fn scheduler(&self, instance: &str, shutdown: Shutdown) -> JoinHandle<()> {
+    fn scheduler(
+        &self,
+        instance: &str,
+        informers: Informers,
+        shutdown: Shutdown,
+    ) -> JoinHandle<()> {
         let client = self.client("system:kube-scheduler", &[]);
-        let informers = Informers::new(client.clone(), shutdown.clone());
         scheduler::start_informers(&informers);
         let config = scheduler::Config {
             instance: format!("default-scheduler-{instance}"),

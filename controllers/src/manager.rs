@@ -15,13 +15,16 @@ use crate::{
 };
 use client::{Client, Informers, queue::Queue};
 use futures::FutureExt;
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, task::Poll, time::Duration};
 use stdx::Shutdown;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 use tracing::Instrument;
 
 /// Interval at which a key is checked whose own writes the caches don't contain yet.
 const OWN_WRITE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Computation from which a key pauses after its reconciliation.
+const EXPENSIVE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// Interval between health checks of the API server.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -184,17 +187,44 @@ async fn work(
     shutdown: Shutdown,
 ) {
     while let Some(Some(key)) = shutdown.guard(queue.get()).await {
+        let mut pause = Duration::ZERO;
         if ctx.settled(&key) {
             let span = tracing::error_span!("reconcile", %key);
             let running = AssertUnwindSafe(reconcile(ctx.clone(), key.clone())).catch_unwind();
-            let running = running.instrument(span.clone());
-            let Some(result) = shutdown.guard(running).await else { return };
+            let running = with_pause(running.instrument(span.clone()));
+            let Some((result, needed)) = shutdown.guard(running).await else { return };
+            pause = needed;
             let result = result.unwrap_or_else(|_| Err(Error::State("panicked".into())));
             span.in_scope(|| requeue(&queue, &key, result));
         } else {
             queue.add_after(key.clone(), OWN_WRITE_POLL_INTERVAL);
         }
-        queue.done(&key);
+        if pause.is_zero() {
+            queue.done(&key);
+        } else {
+            let queue = queue.clone();
+            stdx::task::spawn("pause of a key", async move {
+                tokio::time::sleep(pause).await;
+                queue.done(&key);
+            });
+        }
+    }
+}
+
+/// Runs a reconciliation, and returns with its result how long its key must pause.
+///
+/// A ReplicaSet or Service looks at all its Pods whenever one changes, so a rollout would cost the square of their
+/// number. The pause limits one key to a tenth of a processor; the changes meanwhile share one reconciliation. Only the
+/// computation before the first wait is measured, which leaves out the API server's work on the writes.
+async fn with_pause<F: Future>(reconciliation: F) -> (F::Output, Duration) {
+    let mut reconciliation = pin!(reconciliation);
+    let began = Instant::now();
+    let first = futures::poll!(&mut reconciliation);
+    let took = began.elapsed();
+    let pause = if took < EXPENSIVE { Duration::ZERO } else { (9 * took).min(MAX_PAUSE) };
+    match first {
+        Poll::Ready(result) => (result, pause),
+        Poll::Pending => (reconciliation.await, pause),
     }
 }
 
@@ -220,8 +250,21 @@ fn requeue(queue: &Queue<Key>, key: &Key, result: Result<Action, Error>) {
 
 #[cfg(test)]
 mod tests {
-    use super::CONTROLLERS;
+    use super::*;
     use std::collections::HashSet;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_key_pauses_after_a_long_computation() {
+        // Like a computation, `advance` moves the clock before it first waits.
+        let ((), pause) = with_pause(tokio::time::advance(EXPENSIVE)).await;
+        assert_eq!(pause, 9 * EXPENSIVE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_key_does_not_pause_after_a_long_wait() {
+        let ((), pause) = with_pause(tokio::time::sleep(MAX_PAUSE)).await;
+        assert_eq!(pause, Duration::ZERO);
+    }
 
     #[test]
     fn every_controller_has_its_own_name() {

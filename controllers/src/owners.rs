@@ -1,13 +1,11 @@
 //! Controller references of objects, and indexes by them.
 
-use client::{Informer, Kind};
+use client::{Informer, Kind, selector::Selector};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use std::sync::Arc;
 
 /// Index by the uid of the controller.
 const BY_CONTROLLER: &str = "controller-uid";
-/// Index of the objects without controller, by namespace.
-const ORPHANS: &str = "orphans";
 
 pub(crate) fn controller(meta: &ObjectMeta) -> Option<&OwnerReference> {
     meta.owner_references.iter().flatten().find(|one| one.controller == Some(true))
@@ -17,14 +15,10 @@ pub(crate) fn is_controlled_by(meta: &ObjectMeta, uid: &str) -> bool {
     controller(meta).is_some_and(|owner| owner.uid == uid)
 }
 
-/// Adds the indexes for [`owned`] and [`candidates`].
+/// Adds the index for [`owned`] and [`candidates`].
 pub(crate) fn index<K: Kind>(informer: &Informer<K>) {
     informer.index(BY_CONTROLLER, |object| {
         controller(object.metadata()).map(|owner| owner.uid.clone()).into_iter().collect()
-    });
-    informer.index(ORPHANS, |object| match controller(object.metadata()) {
-        Some(_) => Vec::new(),
-        None => vec![object.metadata().namespace.clone().unwrap_or_default()],
     });
 }
 
@@ -33,13 +27,15 @@ pub(crate) fn owned<K: Kind>(informer: &Informer<K>, uid: &str) -> Vec<Arc<K>> {
     informer.by_index(BY_CONTROLLER, uid)
 }
 
-/// Objects with this controller, and those of its namespace without any.
+/// Objects with this controller, and those without any that its selector matches.
 pub(crate) fn candidates<K: Kind>(
     informer: &Informer<K>,
     namespace: &str,
     uid: &str,
+    selector: &Selector,
 ) -> Vec<Arc<K>> {
     let mut all = informer.by_index(BY_CONTROLLER, uid);
-    all.extend(informer.by_index(ORPHANS, namespace));
+    let selected = informer.select(namespace, selector).into_iter();
+    all.extend(selected.filter(|object| controller(object.metadata()).is_none()));
     all
 }

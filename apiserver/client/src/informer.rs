@@ -15,7 +15,7 @@
 mod cache;
 mod reflector;
 
-use crate::{Client, Kind, Partial, Resource, watch::METADATA};
+use crate::{Client, Kind, Partial, Resource, selector::Selector, watch::METADATA};
 use cache::Cache;
 use parking_lot::Mutex;
 use reflector::Reflector;
@@ -25,6 +25,9 @@ use std::{
     sync::Arc,
 };
 use stdx::Shutdown;
+
+/// Name of the index of labels.
+const BY_LABEL: &str = "label";
 
 /// Selects the objects of a kind that a watch covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -214,6 +217,26 @@ impl<K: Kind> Informer<K> {
         self.cache.by_index(name, key)
     }
 
+    /// Objects of a namespace that a selector matches, in no order. The first call adds an index of labels.
+    pub fn select(&self, namespace: &str, selector: &Selector) -> Vec<Arc<K>> {
+        self.index(BY_LABEL, |object| {
+            let meta = object.metadata();
+            let namespace = meta.namespace.as_deref().unwrap_or_default();
+            meta.labels
+                .iter()
+                .flatten()
+                .map(|(key, value)| label_key(namespace, key, value))
+                .collect()
+        });
+        let keys = selector.exact_labels().map(|(key, value)| label_key(namespace, key, value));
+        let mut found = match keys.min_by_key(|key| self.cache.count_by_index(BY_LABEL, key)) {
+            Some(key) => self.by_index(BY_LABEL, &key),
+            None => self.list_ns(namespace),
+        };
+        found.retain(|object| selector.matches(object.metadata().labels.as_ref()));
+        found
+    }
+
     /// Records an own write: the response to a create, update or patch.
     pub fn wrote(&self, object: &K) {
         self.cache.wrote(object);
@@ -238,6 +261,11 @@ impl<K: Kind> Informer<K> {
     pub fn revision(&self) -> u64 {
         self.cache.revision()
     }
+}
+
+/// Key of a label in an index.
+pub(crate) fn label_key(namespace: &str, key: &str, value: &str) -> String {
+    [namespace, "/", key, "=", value].concat()
 }
 
 /// Revision of an object; `None` if it has none, as objects in a delete event of old servers.

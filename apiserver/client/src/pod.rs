@@ -1,7 +1,32 @@
-//! Claims and conditions of Pods, as several components read and write them.
+//! Claims, conditions and Services of Pods, as several components read and write them.
 
-use k8s_openapi::api::core::v1::{Pod, Volume};
+use k8s_openapi::api::core::v1::{Pod, Service, Volume};
 use serde_json::{Map, Value, json};
+use std::sync::Arc;
+
+use crate::{Informer, informer::label_key, selector::Labels};
+
+/// Name of the index of Services by the first label of their selector.
+const BY_SELECTOR: &str = "selector";
+
+/// Services whose selector matches a Pod. The first call adds an index.
+pub fn services(services: &Informer<Service>, pod: &Pod) -> Vec<Arc<Service>> {
+    services.index(BY_SELECTOR, |service| {
+        let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+        let first = selector(service).and_then(Labels::first_key_value);
+        first.map(|(key, value)| label_key(namespace, key, value)).into_iter().collect()
+    });
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let Some(labels) = &pod.metadata.labels else { return Vec::new() };
+    let keys = labels.iter().map(|(key, value)| label_key(namespace, key, value));
+    let candidates = keys.flat_map(|key| services.by_index(BY_SELECTOR, &key));
+    let has = |(key, value): (&String, &String)| labels.get(key) == Some(value);
+    candidates.filter(|service| selector(service).into_iter().flatten().all(has)).collect()
+}
+
+fn selector(service: &Service) -> Option<&Labels> {
+    service.spec.as_ref()?.selector.as_ref()
+}
 
 /// PersistentVolumeClaim that a Pod mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]

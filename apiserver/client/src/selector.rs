@@ -90,6 +90,14 @@ impl Selector {
         self.conditions.extend(other.conditions);
     }
 
+    /// Labels that must have exactly one value, with that value.
+    pub fn exact_labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.conditions.iter().filter_map(|(key, condition)| match condition {
+            Condition::In(values) if values.len() == 1 => Some((key.as_str(), values[0].as_str())),
+            _ => None,
+        })
+    }
+
     pub fn is_everything(&self) -> bool {
         self.conditions.is_empty() && !self.matches_nothing
     }
@@ -104,7 +112,7 @@ impl Selector {
 
 /// A compiled term of a node selector, as in the node affinity of Pods and volumes. A selector
 /// matches if any of its terms does.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeTerm {
     labels: Selector,
     /// Conditions on `metadata.name`.

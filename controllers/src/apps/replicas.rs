@@ -264,8 +264,13 @@ pub(crate) fn next_availability(
 }
 
 /// Active Pods of a controller, and those that it may adopt.
-pub(crate) fn candidates(ctx: &Ctx, namespace: &str, uid: &str) -> Vec<Arc<Pod>> {
-    let mut all = owners::candidates(&ctx.cache::<Pod>(), namespace, uid);
+pub(crate) fn candidates(
+    ctx: &Ctx,
+    namespace: &str,
+    uid: &str,
+    selector: &Selector,
+) -> Vec<Arc<Pod>> {
+    let mut all = owners::candidates(&ctx.cache::<Pod>(), namespace, uid, selector);
     all.retain(|pod| pods::is_active(pod));
     all
 }

@@ -49,7 +49,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let spec = &set.spec;
     let uid = set.metadata.uid.as_deref().unwrap_or_default();
     let selector = Selector::compile(Some(&spec.selector));
-    let candidates = replicas::candidates(&ctx, &key.namespace, uid);
+    let candidates = replicas::candidates(&ctx, &key.namespace, uid, &selector);
     let active = adoption::claim(&ctx, &key, &*set, &selector, candidates).await?;
     let template = spec.template.clone().unwrap_or_default();
     let wanted = Spec {

@@ -52,7 +52,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     if selector.is_everything() {
         return Ok(Action::AwaitChange);
     }
-    let candidates = replicas::candidates(&ctx, &key.namespace, uid);
+    let candidates = replicas::candidates(&ctx, &key.namespace, uid, &selector);
     let active = adoption::claim(&ctx, &key, &*rc, &selector, candidates).await?;
     let template = spec.template.clone().unwrap_or_default();
     let wanted = Spec {

@@ -24,16 +24,13 @@ pub(crate) fn services_of(ctx: &Ctx, old: Option<&Pod>, new: Option<&Pod>) -> Ve
     {
         return Vec::new();
     }
-    let Some(any) = new.or(old) else { return Vec::new() };
-    let services = ctx.cache::<Service>().list_ns(pods::namespace(any));
-    let selects = |service: &Arc<Service>| {
-        let Some(selector) = selector(service) else { return false };
-        let labels = |pod: Option<&Pod>| {
-            pod.is_some_and(|pod| selector.matches(pod.metadata.labels.as_ref()))
-        };
-        labels(old) || labels(new)
-    };
-    services.iter().filter(|service| selects(service)).map(|service| Key::of(&**service)).collect()
+    let cache = ctx.cache::<Service>();
+    let mut services: Vec<Arc<Service>> =
+        old.into_iter().chain(new).flat_map(|pod| client::pod::services(&cache, pod)).collect();
+    services.sort_by(|one, two| one.metadata.name.cmp(&two.metadata.name));
+    services.dedup_by(|one, two| one.metadata.name == two.metadata.name);
+    let has_endpoints = |service: &&Arc<Service>| selector(service).is_some();
+    services.iter().filter(has_endpoints).map(|service| Key::of(&**service)).collect()
 }
 
 fn affects_endpoints(old: &Pod, new: &Pod) -> bool {
@@ -56,12 +53,8 @@ pub(crate) fn selector(service: &Service) -> Option<Selector> {
 
 /// Running Pods that a selector matches, ready or not, sorted by name.
 pub(crate) fn candidates(ctx: &Ctx, namespace: &str, selector: &Selector) -> Vec<Arc<Pod>> {
-    let mut all = ctx.cache::<Pod>().list_ns(namespace);
-    all.retain(|pod| {
-        selector.matches(pod.metadata.labels.as_ref())
-            && !pods::is_finished(pod)
-            && !pods::node(pod).is_empty()
-    });
+    let mut all = ctx.cache::<Pod>().select(namespace, selector);
+    all.retain(|pod| !pods::is_finished(pod) && !pods::node(pod).is_empty());
     all.sort_by(|one, two| one.metadata.name.cmp(&two.metadata.name));
     all
 }

@@ -86,8 +86,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     };
     let Some(spec) = &budget.spec else { return Ok(Action::AwaitChange) };
     let selector = selector(&budget);
-    let mut all = ctx.cache::<Pod>().list_ns(&key.namespace);
-    all.retain(|pod| selector.matches(pod.metadata.labels.as_ref()));
+    let all = ctx.cache::<Pod>().select(&key.namespace, &selector);
     if all.is_empty() {
         ctx.normal(&*budget, "NoPods", "No matching pods found");
     }

@@ -189,8 +189,12 @@ impl<K: Kind> Cache<K> {
     }
 
     pub(super) fn index(&self, name: &'static str, keys: fn(&K) -> Vec<String>) {
+        let exists = |objects: &Objects<K>| objects.indexes.iter().any(|index| index.name == name);
+        if exists(&self.objects.read()) {
+            return;
+        }
         let mut objects = self.objects.write();
-        if objects.indexes.iter().any(|index| index.name == name) {
+        if exists(&objects) {
             return;
         }
         let mut index = Index { name, keys, found: HashMap::new() };
@@ -203,6 +207,12 @@ impl<K: Kind> Cache<K> {
         let index = objects.indexes.iter().find(|index| index.name == name);
         let found = index.and_then(|index| index.found.get(key));
         found.map(|found| found.values().cloned().collect()).unwrap_or_default()
+    }
+
+    pub(super) fn count_by_index(&self, name: &str, key: &str) -> usize {
+        let objects = self.objects.read();
+        let index = objects.indexes.iter().find(|index| index.name == name);
+        index.and_then(|index| index.found.get(key)).map_or(0, HashMap::len)
     }
 
     pub(super) fn wrote(&self, object: &K) {
@@ -268,13 +278,13 @@ impl<K: Kind> Cache<K> {
 
 impl<K: Kind> Fill for Cache<K> {
     fn read(&self, json: &[u8]) -> serde_json::Result<Object> {
-        Ok(without_managed_fields(K::from_json(json)?))
+        Ok(compact(K::from_json(json)?))
     }
 
     fn read_list(&self, json: &[u8]) -> serde_json::Result<(Vec<Object>, String)> {
         let list: List<K> = K::list_from_json(json)?;
         let revision = list.revision().to_owned();
-        let objects = list.items.into_iter().map(|object| without_managed_fields(object) as Object);
+        let objects = list.items.into_iter().map(|object| compact(object) as Object);
         let objects = objects.collect();
         Ok((objects, revision))
     }
@@ -378,9 +388,10 @@ impl<K: Kind> Cache<K> {
     }
 }
 
-fn without_managed_fields<K: Kind>(mut object: K) -> Arc<K> {
+fn compact<K: Kind>(mut object: K) -> Arc<K> {
     object.metadata_mut().managed_fields = None;
-    Arc::new(object)
+    // Decoding leaves room for four elements in each list, such as a Pod's containers. A clone has no spare room.
+    Arc::new(object.clone())
 }
 
 /// Downcasts an object that this cache has decoded.

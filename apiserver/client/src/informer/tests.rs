@@ -177,3 +177,30 @@ async fn handlers_of_an_ended_term_are_not_called() {
     assert!(holds(TIMEOUT, || events.lock().len() == 1).await);
     assert_eq!(*count.lock(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn objects_are_selected_by_their_current_labels() {
+    let cluster = Cluster::new();
+    let put = |name: &str, app: &str| {
+        let mut object = config_map(name, "1");
+        object["metadata"]["labels"] = serde_json::json!({"app": app, "tier": "web"});
+        cluster.put(&config_map_path(name), object);
+    };
+    put("a", "shop");
+    put("b", "blog");
+    let (client, _cut) = local(&cluster);
+    let informer = Informers::new(client, Shutdown::new()).of::<ConfigMap>();
+    informer.synced().await;
+    let labels = [("app".to_owned(), "shop".to_owned()), ("tier".to_owned(), "web".to_owned())];
+    let selector = Selector::from_map(labels.iter().map(|(key, value)| (key, value)));
+    let names = |namespace: &str, selector: &Selector| -> Vec<String> {
+        let found = informer.select(namespace, selector);
+        found.iter().filter_map(|object| object.metadata.name.clone()).collect()
+    };
+    assert_eq!(names("shop", &selector), ["a"]);
+    assert_eq!(names("other", &selector), [""; 0]);
+    assert_eq!(names("shop", &Selector::default()).len(), 2);
+    put("a", "blog");
+    put("b", "shop");
+    stdx::wait::wait_until("b is selected", || names("shop", &selector) == ["b"]).await;
+}

@@ -96,7 +96,8 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         return Ok(Action::AwaitChange);
     }
     let uid = set.metadata.uid.as_deref().unwrap_or_default();
-    let revisions = owners::candidates(&ctx.cache::<ControllerRevision>(), &key.namespace, uid);
+    let revisions =
+        owners::candidates(&ctx.cache::<ControllerRevision>(), &key.namespace, uid, &selector);
     let revisions = adoption::claim(&ctx, &key, &*set, &selector, revisions).await?;
     let revisions = history::sorted(revisions);
     let labels = set.spec.template.metadata.as_ref().and_then(|meta| meta.labels.clone());
@@ -111,7 +112,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         Updated::Revision(current) => current,
         Updated::Collision => return collide(&ctx, &key, &set, collisions).await,
     };
-    let candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid);
+    let candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid, &selector);
     let pods = adoption::claim(&ctx, &key, &*set, &selector, candidates).await?;
     let nodes = ctx.cache::<Node>().list();
     let daemons = Daemons::new(&set, &nodes, &pods, history::hash_of(&current), ctx.now());

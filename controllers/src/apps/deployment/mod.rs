@@ -88,7 +88,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         ctx.warning(&*deployment, "SelectingAll", note);
         return Ok(Action::AwaitChange);
     }
-    let candidates = owners::candidates(&ctx.cache::<ReplicaSet>(), &key.namespace, uid);
+    let candidates = owners::candidates(&ctx.cache::<ReplicaSet>(), &key.namespace, uid, &selector);
     let sets = adoption::claim(&ctx, &key, &*deployment, &selector, candidates).await?;
     let running = with_running_pods(&ctx, &sets);
     let now = ctx.now();

@@ -59,10 +59,11 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         return Ok(Action::AwaitChange);
     }
     let uid = set.metadata.uid.as_deref().unwrap_or_default();
-    let revisions = owners::candidates(&ctx.cache::<ControllerRevision>(), &key.namespace, uid);
+    let revisions =
+        owners::candidates(&ctx.cache::<ControllerRevision>(), &key.namespace, uid, &selector);
     let revisions = adoption::claim(&ctx, &key, &*set, &selector, revisions).await?;
     let revisions = history::sorted(revisions);
-    let mut candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid);
+    let mut candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid, &selector);
     candidates.retain(|pod| {
         owners::is_controlled_by(&pod.metadata, uid)
             || identity::split(pods::name(pod)).is_some_and(|(name, _)| name == key.name)

@@ -97,7 +97,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     }
     let uid = job.metadata.uid.as_deref().unwrap_or_default();
     let selector = Selector::compile(spec.selector.as_ref());
-    let candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid);
+    let candidates = owners::candidates(&ctx.cache::<Pod>(), &key.namespace, uid, &selector);
     let pods = adoption::claim(&ctx, &key, &*job, &selector, candidates).await?;
     if is_finished(&job) {
         let tracked = pods.iter().filter(|pod| is_tracked(pod));
@@ -224,19 +224,23 @@ async fn apply(ctx: &Ctx, key: &Key, job: &Job, plan: &Plan) -> Result<usize, cl
     Ok(created)
 }
 
+/// Index of the Pods with the finalizer, by namespace.
+const TRACKED: &str = "tracked";
+
 /// Removes the finalizers of Pods whose Job no longer exists: nothing counts them.
 async fn release_orphans(ctx: &Ctx, key: &Key) -> Result<Action, Error> {
     let jobs = ctx.cache::<Job>();
-    let all = ctx.cache::<Pod>().list_ns(&key.namespace);
-    let is_orphan = |pod: &&Arc<Pod>| {
-        let without_job = match owners::controller(&pod.metadata) {
-            None => true,
-            Some(owner) if owner.kind != "Job" => false,
-            Some(owner) => jobs
-                .get(&key.namespace, &owner.name)
-                .is_none_or(|job| job.metadata.uid.as_deref() != Some(owner.uid.as_str())),
-        };
-        is_tracked(pod) && without_job
+    let cache = ctx.cache::<Pod>();
+    cache.index(TRACKED, |pod| {
+        Vec::from_iter(is_tracked(pod).then(|| pods::namespace(pod).to_owned()))
+    });
+    let all = cache.by_index(TRACKED, &key.namespace);
+    let is_orphan = |pod: &&Arc<Pod>| match owners::controller(&pod.metadata) {
+        None => true,
+        Some(owner) if owner.kind != "Job" => false,
+        Some(owner) => jobs
+            .get(&key.namespace, &owner.name)
+            .is_none_or(|job| job.metadata.uid.as_deref() != Some(owner.uid.as_str())),
     };
     let orphans: Vec<Arc<Pod>> = all.iter().filter(is_orphan).cloned().collect();
     if let Some(pod) = orphans.first()
