@@ -2,7 +2,7 @@
 //! Pods, whose binding is still being written.
 
 use crate::{
-    node_info::NodeInfo,
+    node_info::{NodeInfo, Nodes},
     pod_info::{Namespaces, PodInfo},
     topology_counts::CountCache,
 };
@@ -21,9 +21,13 @@ struct Placed {
 /// Nodes, their Pods, and the nominated Pods.
 #[derive(Default)]
 pub(crate) struct Cache {
-    /// All nodes, including those of which only Pods are known. Removal changes the order.
+    /// All nodes by id, including those of which only Pods are known, and empty entries.
     nodes: Vec<NodeInfo>,
-    /// Index in `nodes` by name.
+    /// Ids of the nodes whose object is known.
+    known: Vec<usize>,
+    /// Ids of the empty entries.
+    free: Vec<usize>,
+    /// Ids by name.
     index: HashMap<String, usize>,
     /// Bound and assumed Pods by uid.
     placed: HashMap<String, Placed>,
@@ -34,8 +38,12 @@ pub(crate) struct Cache {
 
 impl Cache {
     /// Nodes whose object is known.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
-        self.nodes.iter().filter(|node| node.node.is_some())
+    pub(crate) fn nodes(&self) -> Nodes<'_> {
+        Nodes::Cached { by_id: &self.nodes, ids: &self.known }
+    }
+
+    pub(crate) fn nodes_by_id(&self) -> &[NodeInfo] {
+        &self.nodes
     }
 
     pub(crate) fn namespaces(&self) -> &Namespaces {
@@ -71,8 +79,10 @@ impl Cache {
     /// The entry of a node, created if missing.
     fn entry(&mut self, name: &str) -> &mut NodeInfo {
         if !self.index.contains_key(name) {
-            self.index.insert(name.to_owned(), self.nodes.len());
-            self.nodes.push(NodeInfo::named(name));
+            let id = self.free.pop().unwrap_or(self.nodes.len());
+            self.nodes.resize_with(self.nodes.len().max(id + 1), NodeInfo::default);
+            self.nodes[id] = NodeInfo { id, ..NodeInfo::named(name) };
+            self.index.insert(name.to_owned(), id);
         }
         &mut self.nodes[self.index[name]]
     }
@@ -86,7 +96,10 @@ impl Cache {
         entry.set_node(node);
         let labels = |node: &Arc<Node>| node.metadata.labels.clone();
         let relabeled = before.as_ref().map(labels) != entry.node.as_ref().map(labels);
-        let now = entry.images.clone();
+        let (id, now) = (entry.id, entry.images.clone());
+        if before.is_none() {
+            self.known.push(id);
+        }
         if images != now {
             self.topology_counts.images_changed(&images, &now);
         }
@@ -104,6 +117,7 @@ impl Cache {
         let images = std::mem::take(&mut entry.images);
         self.topology_counts.images_changed(&images, &HashMap::new());
         self.topology_counts.clear();
+        self.known.retain(|id| *id != at);
         self.drop_if_empty(at);
     }
 
@@ -112,11 +126,8 @@ impl Cache {
         if self.nodes[at].node.is_some() || !self.nodes[at].pods.is_empty() {
             return;
         }
-        let gone = self.nodes.swap_remove(at);
-        self.index.remove(&gone.name);
-        if let Some(moved) = self.nodes.get(at) {
-            self.index.insert(moved.name.clone(), at);
-        }
+        self.index.remove(&std::mem::take(&mut self.nodes[at]).name);
+        self.free.push(at);
     }
 
     /// Counts a bound Pod; returns its previous version if that was bound, too.

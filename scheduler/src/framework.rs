@@ -10,13 +10,13 @@ use crate::{
     cache::Cache,
     config::Config,
     event::Event,
-    node_info::NodeInfo,
+    node_info::{NodeInfo, Nodes},
     pod_info::{AffinityTerm, Namespaces, PodInfo},
-    topology_counts::{CountScope, CountedPods, TermKind, TopologyCounts},
+    topology_counts::{CountScope, CountedPods, TermKind, Topology, TopologyCounts},
     volumes::{AssumedVolumes, Volumes},
     workloads::Workloads,
 };
-use std::{borrow::Cow, rc::Rc};
+use std::borrow::Cow;
 
 pub(crate) const MAX_SCORE: i64 = 100;
 
@@ -55,7 +55,7 @@ impl Verdict {
 #[derive(Clone)]
 pub(crate) struct Snapshot<'a> {
     /// Nodes whose object is known.
-    nodes: Rc<[&'a NodeInfo]>,
+    nodes: Nodes<'a>,
     /// A node, and the hypothetical state that replaces it.
     swapped: Option<(&'a NodeInfo, &'a NodeInfo)>,
     /// The cache that all these nodes come from: finds nodes by name and keeps counts of Pods.
@@ -77,7 +77,7 @@ pub struct Listers<'a> {
 
 impl<'a> Snapshot<'a> {
     pub(crate) fn new(
-        nodes: Vec<&'a NodeInfo>,
+        nodes: Nodes<'a>,
         namespaces: &'a Namespaces,
         assumed_volumes: &'a AssumedVolumes,
         listers: Listers<'a>,
@@ -85,7 +85,6 @@ impl<'a> Snapshot<'a> {
     ) -> Self {
         let Listers { workloads, volumes } = listers;
         let (swapped, cache) = (None, None);
-        let nodes = nodes.into();
         Snapshot { nodes, swapped, cache, namespaces, workloads, volumes, assumed_volumes, config }
     }
 
@@ -96,7 +95,7 @@ impl<'a> Snapshot<'a> {
         listers: Listers<'a>,
         config: &'a Config,
     ) -> Self {
-        let nodes = cache.nodes().collect();
+        let nodes = cache.nodes();
         Snapshot {
             cache: Some(cache),
             ..Self::new(nodes, cache.namespaces(), assumed_volumes, listers, config)
@@ -114,8 +113,8 @@ impl<'a> Snapshot<'a> {
 
     pub(crate) fn node(&self, at: usize) -> &'a NodeInfo {
         match self.swapped {
-            Some((old, new)) if std::ptr::eq(self.nodes[at], old) => new,
-            _ => self.nodes[at],
+            Some((old, new)) if std::ptr::eq(self.nodes.at(at), old) => new,
+            _ => self.nodes.at(at),
         }
     }
 
@@ -137,7 +136,7 @@ impl<'a> Snapshot<'a> {
             }
             // Cached counts can be corrected for one replaced node only.
             Some(_) => {
-                let nodes = self.nodes().collect();
+                let nodes = Nodes::Listed(self.nodes().collect());
                 Snapshot { nodes, swapped: Some((old, new)), cache: None, ..self.clone() }
             }
         }
@@ -148,29 +147,23 @@ impl<'a> Snapshot<'a> {
             nodes: &self.nodes,
             swapped: self.swapped,
             namespaces: self.namespaces,
-            cache: self.cache.map(Cache::topology_counts),
+            cache: self.cache.map(|cache| (cache.topology_counts(), cache.nodes_by_id())),
         }
     }
 
-    /// Counts Pods by the values of a node label, on nodes that have all `required` labels.
-    pub(crate) fn count(
-        &self,
-        pods: CountedPods,
-        label: &str,
-        required: &[String],
-    ) -> TopologyCounts {
-        TopologyCounts::new(&self.scope(), pods, label, required)
+    /// Counts Pods by topology domain.
+    pub(crate) fn count(&self, pods: CountedPods, topology: Topology) -> TopologyCounts {
+        TopologyCounts::new(&self.scope(), pods, topology)
     }
 
-    /// As [`Self::count`], on nodes that `filter` accepts. Iterates over all Pods.
+    /// As [`Self::count`], on nodes that `filter` accepts. Visits all nodes.
     pub(crate) fn count_filtered(
         &self,
-        pods: CountedPods,
-        label: &str,
-        required: &[String],
+        pods: &CountedPods,
+        topology: &Topology,
         filter: impl Fn(&NodeInfo) -> bool,
     ) -> TopologyCounts {
-        TopologyCounts::filtered(&self.scope(), pods, label, required, filter)
+        TopologyCounts::filtered(&self.scope(), pods, topology, filter)
     }
 
     /// Distinct terms of one kind that the cluster's Pods have and that match `pod`.

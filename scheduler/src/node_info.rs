@@ -3,10 +3,12 @@
 use crate::{pod_info::PodInfo, resources::Resources};
 use client::selector::Labels;
 use k8s_openapi::api::core::v1::{Node, Taint};
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, rc::Rc, sync::Arc};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeInfo {
+    /// Small number that no other node has at the same time.
+    pub(crate) id: usize,
     pub(crate) name: String,
     /// `None` while only Pods of the node are known.
     pub(crate) node: Option<Arc<Node>>,
@@ -88,5 +90,36 @@ impl NodeInfo {
 
     pub(crate) fn label(&self, key: &str) -> Option<&str> {
         self.labels()?.get(key).map(String::as_str)
+    }
+}
+
+/// A list of nodes that is cheap to clone.
+#[derive(Clone)]
+pub(crate) enum Nodes<'a> {
+    /// Nodes of a cache: all by id, and the ids in the list.
+    Cached {
+        by_id: &'a [NodeInfo],
+        ids: &'a [usize],
+    },
+    Listed(Rc<[&'a NodeInfo]>),
+}
+
+impl<'a> Nodes<'a> {
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Cached { ids, .. } => ids.len(),
+            Self::Listed(nodes) => nodes.len(),
+        }
+    }
+
+    pub(crate) fn at(&self, at: usize) -> &'a NodeInfo {
+        match self {
+            Self::Cached { by_id, ids } => &by_id[ids[at]],
+            Self::Listed(nodes) => nodes[at],
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &'a NodeInfo> {
+        (0..self.len()).map(|at| self.at(at))
     }
 }

@@ -14,6 +14,7 @@ use k8s_openapi::api::{
     storage::v1::{CSINode, StorageClass},
 };
 use serde_json::{Value, json};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{collections::HashMap, sync::Arc};
 
 /// Returns the same selector for every Pod.
@@ -95,7 +96,9 @@ pub(crate) fn sized(name: &str, mut labels: Value, spec: Value, allocatable: Val
 
 /// A node with Pods on it.
 pub(crate) fn holding(node: Arc<Node>, pods: Vec<Arc<Pod>>) -> NodeInfo {
+    static IDS: AtomicUsize = AtomicUsize::new(0);
     let mut all = NodeInfo::named(node.metadata.name.as_deref().unwrap_or_default());
+    all.id = IDS.fetch_add(1, Ordering::Relaxed);
     all.set_node(node);
     pods.into_iter().for_each(|pod| all.add_pod(Arc::new(info(pod))));
     all

@@ -1,13 +1,18 @@
 //! Counts of Pods by topology domain (zone, host or any other node label), updated as Pods are
 //! added and removed: the cost of a scheduling cycle doesn't depend on the number of Pods.
 //!
-//! [`CountedPods`] selects the Pods. The first count iterates over all Pods; then every added or
-//! removed Pod updates the cached count. Changes of node or namespace labels are rare and clear the
-//! cache. For a hypothetical state of a node the cached count is corrected by the difference on
-//! that node.
+//! [`CountedPods`] selects the Pods, [`Topology`] the domains. The first count visits the nodes that an
+//! [index](pod_index) has for these Pods; then every added or removed Pod updates the cached count. A new or relabelled
+//! node and a relabelled namespace clear the cache, but not the index. For a hypothetical state of a node the cached
+//! count is corrected by the difference on that node.
 
+mod domains;
+mod pod_index;
+
+pub(crate) use self::domains::Topology;
+use self::{domains::Domains, pod_index::PodIndex};
 use crate::{
-    node_info::NodeInfo,
+    node_info::{NodeInfo, Nodes},
     pod_info::{AffinityTerm, Namespaces, PodInfo},
 };
 use client::selector::Selector;
@@ -19,6 +24,8 @@ use std::{
 
 /// Number of cached counts; the least recently used is dropped first.
 const MAX_CACHED_COUNTS: usize = 256;
+/// Number of cached topologies; all are dropped when there are more.
+const MAX_CACHED_TOPOLOGIES: usize = 256;
 
 /// Kind of terms in the affinity of Pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -79,54 +86,35 @@ impl CountedPods {
 }
 
 /// Key of a cached count.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Key {
-    pods: CountedPods,
-    /// Node label whose values are the domains.
-    label: String,
-    /// Nodes without one of these labels are ignored.
-    required: Vec<String>,
-}
+type Key = (CountedPods, Topology);
 
-impl Key {
-    /// Domain of a node; `None` if the node is ignored.
-    fn domain<'n>(&self, node: &'n NodeInfo) -> Option<&'n str> {
-        let has = |label: &String| node.label(label).is_some();
-        let domain = node.label(&self.label)?;
-        self.required.iter().all(has).then_some(domain)
-    }
-}
-
-/// Counts by domain, including domains without Pods.
-#[derive(Clone, Debug, Default)]
+/// Counts by domain.
+#[derive(Clone)]
 struct DomainCounts {
-    counts: HashMap<Arc<str>, i64>,
+    domains: Arc<Domains>,
+    counts: Vec<i64>,
     total: i64,
 }
 
 impl DomainCounts {
     fn build<'n>(
-        key: &Key,
+        pods: &CountedPods,
+        domains: Arc<Domains>,
         nodes: impl Iterator<Item = &'n NodeInfo>,
         namespaces: &Namespaces,
     ) -> Self {
-        let mut counts = Self::default();
+        let mut counts = Self { counts: vec![0; domains.count()], domains, total: 0 };
         for node in nodes {
-            if let Some(domain) = key.domain(node) {
-                counts.add(domain, key.pods.sum(node, namespaces));
+            if let Some(domain) = counts.domains.counted_in(node) {
+                counts.add(domain, pods.sum(node, namespaces));
             }
         }
         counts
     }
 
-    fn add(&mut self, domain: &str, amount: i64) {
+    fn add(&mut self, domain: usize, amount: i64) {
         self.total += amount;
-        match self.counts.get_mut(domain) {
-            Some(count) => *count += amount,
-            None => {
-                self.counts.insert(domain.into(), amount);
-            }
-        }
+        self.counts[domain] += amount;
     }
 }
 
@@ -140,6 +128,8 @@ struct CachedCounts {
 #[derive(Default)]
 pub(crate) struct CountCache {
     cached: RefCell<HashMap<Key, CachedCounts>>,
+    topologies: RefCell<HashMap<Topology, Arc<Domains>>>,
+    index: PodIndex,
     clock: Cell<u64>,
     /// Number of Pods that have a term, by kind and term.
     terms: HashMap<TermKind, HashMap<AffinityTerm, usize>>,
@@ -153,10 +143,12 @@ impl CountCache {
     /// Clears all counts: labels of nodes or namespaces changed, or a node was added or removed.
     pub(crate) fn clear(&mut self) {
         self.cached.get_mut().clear();
+        self.topologies.get_mut().clear();
     }
 
     pub(crate) fn pod_added(&mut self, node: &NodeInfo, pod: &PodInfo, namespaces: &Namespaces) {
         self.change(node, pod, namespaces, 1);
+        self.index.add(node.id, pod);
         for kind in TERM_KINDS {
             for term in kind.terms(pod) {
                 *self.terms.entry(kind).or_default().entry(term.clone()).or_default() += 1;
@@ -166,6 +158,7 @@ impl CountCache {
 
     pub(crate) fn pod_removed(&mut self, node: &NodeInfo, pod: &PodInfo, namespaces: &Namespaces) {
         self.change(node, pod, namespaces, -1);
+        self.index.remove(node.id, pod);
         for kind in TERM_KINDS {
             for term in kind.terms(pod) {
                 let Some(all) = self.terms.get_mut(&kind) else { continue };
@@ -182,10 +175,10 @@ impl CountCache {
         if node.node.is_none() {
             return;
         }
-        for (key, cached) in self.cached.get_mut() {
-            let weight = key.pods.weight(pod, namespaces);
+        for ((pods, _), cached) in self.cached.get_mut() {
+            let weight = pods.weight(pod, namespaces);
             if weight != 0
-                && let Some(domain) = key.domain(node)
+                && let Some(domain) = cached.counts.domains.counted_in(node)
             {
                 Arc::make_mut(&mut cached.counts).add(domain, sign * weight);
             }
@@ -219,128 +212,130 @@ impl CountCache {
         self.terms.get(&kind).into_iter().flat_map(HashMap::keys)
     }
 
-    /// Returns the cached count, or counts on all nodes.
-    fn get(
-        &self,
-        key: Key,
-        nodes: &[&NodeInfo],
-        namespaces: &Namespaces,
-    ) -> (Key, Arc<DomainCounts>) {
+    /// Returns the cached count, or counts.
+    fn get(&self, key: &Key, scope: &CountScope) -> Arc<DomainCounts> {
         let now = self.clock.get() + 1;
         self.clock.set(now);
         let mut all = self.cached.borrow_mut();
-        if let Some(cached) = all.get_mut(&key) {
+        if let Some(cached) = all.get_mut(key) {
             cached.used = now;
-            return (key, cached.counts.clone());
+            return cached.counts.clone();
         }
         if all.len() >= MAX_CACHED_COUNTS {
-            let oldest = all.iter().min_by_key(|(_, one)| one.used).map(|(key, _)| key.clone());
-            oldest.and_then(|oldest| all.remove(&oldest));
+            let oldest = all.values().map(|one| one.used).min();
+            all.retain(|_, one| Some(one.used) != oldest);
         }
-        let counts = Arc::new(DomainCounts::build(&key, nodes.iter().copied(), namespaces));
+        let counts = Arc::new(scope.count(&key.0, self.domains(&key.1, scope.nodes)));
         all.insert(key.clone(), CachedCounts { counts: counts.clone(), used: now });
-        (key, counts)
+        counts
+    }
+
+    fn domains(&self, topology: &Topology, nodes: &Nodes) -> Arc<Domains> {
+        let mut all = self.topologies.borrow_mut();
+        if all.len() >= MAX_CACHED_TOPOLOGIES {
+            all.clear();
+        }
+        let number = || Arc::new(Domains::new(topology, nodes.iter(), |_| true));
+        all.entry(topology.clone()).or_insert_with(number).clone()
     }
 }
 
 /// Nodes that Pods are counted on.
 pub(crate) struct CountScope<'a> {
-    pub(crate) nodes: &'a [&'a NodeInfo],
+    pub(crate) nodes: &'a Nodes<'a>,
     /// A node, and the hypothetical state that replaces it.
     pub(crate) swapped: Option<(&'a NodeInfo, &'a NodeInfo)>,
     pub(crate) namespaces: &'a Namespaces,
-    /// Cached counts over these nodes, if there are any.
-    pub(crate) cache: Option<&'a CountCache>,
+    /// Cached counts over these nodes, and all nodes by id.
+    pub(crate) cache: Option<(&'a CountCache, &'a [NodeInfo])>,
+}
+
+impl CountScope<'_> {
+    /// Counts without the hypothetical state.
+    fn count(&self, pods: &CountedPods, domains: Arc<Domains>) -> DomainCounts {
+        let indexed = self.cache.and_then(|(cache, by_id)| {
+            Some(cache.index.nodes_with(pods)?.into_iter().map(|id| &by_id[id]))
+        });
+        match indexed {
+            Some(nodes) => DomainCounts::build(pods, domains, nodes, self.namespaces),
+            None => DomainCounts::build(pods, domains, self.nodes.iter(), self.namespaces),
+        }
+    }
 }
 
 /// Counts of Pods by topology domain.
 pub(crate) struct TopologyCounts {
-    key: Key,
     counts: Arc<DomainCounts>,
     /// Domain of the replaced node, and the difference that its hypothetical state makes.
-    correction: Option<(String, i64)>,
+    correction: Option<(usize, i64)>,
 }
 
 impl TopologyCounts {
-    /// Counts Pods by the values of a label, on nodes that have all `required` labels.
-    pub(crate) fn new(
-        scope: &CountScope,
-        pods: CountedPods,
-        label: &str,
-        required: &[String],
-    ) -> Self {
-        let key = Key { pods, label: label.to_owned(), required: required.to_vec() };
-        let namespaces = scope.namespaces;
-        let (key, counts) = match scope.cache {
-            Some(cache) => cache.get(key, scope.nodes, namespaces),
-            None => {
-                let counts = DomainCounts::build(&key, scope.nodes.iter().copied(), namespaces);
-                (key, Arc::new(counts))
-            }
+    pub(crate) fn new(scope: &CountScope, pods: CountedPods, topology: Topology) -> Self {
+        let Some((cache, _)) = scope.cache else {
+            return Self::filtered(scope, &pods, &topology, |_| true);
         };
-        let correction = scope.swapped.and_then(|(old, new)| {
-            let domain = key.domain(old)?;
-            let amount = key.pods.sum(new, namespaces) - key.pods.sum(old, namespaces);
-            (amount != 0).then(|| (domain.to_owned(), amount))
-        });
-        Self { key, counts, correction }
+        let key = (pods, topology);
+        Self::corrected(cache.get(&key, scope), scope, &key.0)
     }
 
     /// As [`Self::new`], on nodes that `filter` accepts; not cached.
     pub(crate) fn filtered(
         scope: &CountScope,
-        pods: CountedPods,
-        label: &str,
-        required: &[String],
+        pods: &CountedPods,
+        topology: &Topology,
         filter: impl Fn(&NodeInfo) -> bool,
     ) -> Self {
-        let key = Key { pods, label: label.to_owned(), required: required.to_vec() };
-        let swapped_out = scope.swapped.map(|(old, _)| old);
-        let swapped_in = scope.swapped.map(|(_, new)| new);
-        let stays = |node: &&NodeInfo| !swapped_out.is_some_and(|old| std::ptr::eq(*node, old));
-        let unchanged = scope.nodes.iter().copied().filter(stays);
-        let mut counts = DomainCounts::default();
-        for node in unchanged.chain(swapped_in) {
-            if let Some(domain) = key.domain(node)
-                && filter(node)
-            {
-                counts.add(domain, key.pods.sum(node, scope.namespaces));
-            }
-        }
-        Self { key, counts: Arc::new(counts), correction: None }
+        let domains = Arc::new(Domains::new(topology, scope.nodes.iter(), filter));
+        Self::corrected(Arc::new(scope.count(pods, domains)), scope, pods)
+    }
+
+    fn corrected(counts: Arc<DomainCounts>, scope: &CountScope, pods: &CountedPods) -> Self {
+        let correction = scope.swapped.and_then(|(old, new)| {
+            let amount = pods.sum(new, scope.namespaces) - pods.sum(old, scope.namespaces);
+            Some((counts.domains.counted_in(old)?, amount))
+        });
+        Self { counts, correction }
+    }
+
+    /// Number of a node's domain; `None` if the node doesn't have the label.
+    pub(crate) fn domain_of(&self, node: &NodeInfo) -> Option<usize> {
+        self.counts.domains.of(node)
     }
 
     /// Count of a node's domain; 0 without domain.
     pub(crate) fn at(&self, node: &NodeInfo) -> i64 {
-        node.label(&self.key.label).map_or(0, |domain| self.domain(domain))
+        self.domain_of(node).map_or(0, |domain| self.domain(domain))
     }
 
-    pub(crate) fn domain(&self, domain: &str) -> i64 {
-        let count = self.counts.counts.get(domain).copied().unwrap_or(0);
-        match &self.correction {
-            Some((corrected, amount)) if corrected == domain => count + amount,
-            _ => count,
-        }
+    pub(crate) fn domain(&self, domain: usize) -> i64 {
+        let corrected = self.correction.filter(|(corrected, _)| *corrected == domain);
+        self.counts.counts[domain] + corrected.map_or(0, |(_, amount)| amount)
     }
 
     /// Sum over all domains.
     pub(crate) fn total(&self) -> i64 {
-        self.counts.total + self.correction.as_ref().map_or(0, |(_, amount)| *amount)
+        self.counts.total + self.correction.map_or(0, |(_, amount)| amount)
     }
 
-    /// Number of domains.
+    /// Number of domains with nodes whose Pods count.
     pub(crate) fn domains(&self) -> usize {
-        self.counts.counts.len()
+        self.counts.domains.included().len()
+    }
+
+    /// Number of domains that these nodes are in.
+    pub(crate) fn domains_among<'n>(&self, nodes: impl Iterator<Item = &'n NodeInfo>) -> usize {
+        let mut is_seen = vec![false; self.counts.domains.count()];
+        let domains = nodes.filter_map(|node| self.domain_of(node));
+        domains.filter(|domain| !std::mem::replace(&mut is_seen[*domain], true)).count()
     }
 
     /// Lowest count of a domain.
     pub(crate) fn lowest(&self) -> i64 {
-        let Some((corrected, amount)) = &self.correction else {
-            return self.counts.counts.values().copied().min().unwrap_or(0);
-        };
-        let count = |(domain, count): (&Arc<str>, &i64)| {
-            if **domain == **corrected { count + amount } else { *count }
-        };
-        self.counts.counts.iter().map(count).min().unwrap_or(0)
+        let domains = self.counts.domains.included().iter();
+        domains.map(|domain| self.domain(*domain)).min().unwrap_or(0)
     }
 }
+
+#[cfg(test)]
+mod tests;

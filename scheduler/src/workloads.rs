@@ -64,15 +64,9 @@ impl FromInformers {
 impl Workloads for FromInformers {
     fn selector(&self, pod: &PodInfo) -> Option<Selector> {
         let mut all = Selector::default();
-        for service in self.services.list_ns(&pod.namespace) {
-            let Some(wanted) = service.spec.as_ref().and_then(|spec| spec.selector.as_ref()) else {
-                continue;
-            };
-            let labels = pod.pod.metadata.labels.as_ref();
-            let has = |(key, value)| labels.and_then(|labels| labels.get(key)) == Some(value);
-            if !wanted.is_empty() && wanted.iter().all(has) {
-                all.and(Selector::from_map(wanted));
-            }
+        for service in client::pod::services(&self.services, &pod.pod) {
+            let wanted = service.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+            all.and(Selector::from_map(wanted.into_iter().flatten()));
         }
         let owners = pod.pod.metadata.owner_references.iter().flatten();
         if let Some(owner) = owners.into_iter().find(|owner| owner.controller == Some(true))

@@ -6,7 +6,7 @@ use crate::{
     framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::{AffinityTerm, PodInfo},
-    topology_counts::{CountedPods, TermKind, TopologyCounts},
+    topology_counts::{CountedPods, TermKind, Topology, TopologyCounts},
 };
 
 /// Weight of other Pods' required affinity terms in scores.
@@ -33,16 +33,16 @@ impl<'a> ExistingPods<'a> {
         let wanted = &pod.affinity;
         let kind = TermKind::RequiredAnti;
         let with_anti_affinity = snapshot.terms_matching(kind, pod).into_iter().map(|term| {
-            let key = term.topology_key.clone();
-            snapshot.count(CountedPods::WithTerm(kind, term), &key, &[])
+            let topology = Topology::of(&term.topology_key);
+            snapshot.count(CountedPods::WithTerm(kind, term), topology)
         });
         let affinity = wanted.required.iter().map(|term| {
             let pods = CountedPods::MatchedBy(wanted.required.clone());
-            snapshot.count(pods, &term.topology_key, &[])
+            snapshot.count(pods, Topology::of(&term.topology_key))
         });
         let anti_affinity = wanted.required_anti.iter().map(|term| {
             let pods = CountedPods::MatchedBy(vec![term.clone()]);
-            snapshot.count(pods, &term.topology_key, &[])
+            snapshot.count(pods, Topology::of(&term.topology_key))
         });
         let affinity: Vec<TopologyCounts> = affinity.collect();
         let is_first_of_group = affinity.iter().all(|counts| counts.total() == 0)
@@ -66,8 +66,7 @@ impl<'a> ExistingPods<'a> {
 
     /// Whether a node satisfies all required affinity terms.
     fn satisfies_affinity(&self, node: &NodeInfo) -> bool {
-        let required = &self.pod.affinity.required;
-        let has_keys = required.iter().all(|term| node.label(&term.topology_key).is_some());
+        let has_keys = self.affinity.iter().all(|counts| counts.domain_of(node).is_some());
         let satisfied = || self.affinity.iter().all(|counts| counts.at(node) > 0);
         has_keys && (satisfied() || self.is_first_of_group)
     }
@@ -96,7 +95,7 @@ impl Preferences {
     fn new(pod: &PodInfo, snapshot: &Snapshot) -> Self {
         let mut parts = Vec::new();
         let mut add = |pods, term: &AffinityTerm, weight| {
-            let counts = snapshot.count(pods, &term.topology_key, &[]);
+            let counts = snapshot.count(pods, Topology::of(&term.topology_key));
             if counts.total() > 0 {
                 parts.push((counts, weight));
             }

@@ -2,17 +2,15 @@
 //! `ScheduleAnyway` constraints score them. Pods without constraints that belong to a Service or an
 //! owner get weak default constraints.
 
-use super::node_affinity::matches_required;
 use crate::{
     event::Event,
     framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
-    topology_counts::{CountedPods, TopologyCounts},
+    topology_counts::{CountedPods, Topology, TopologyCounts},
 };
 use client::{selector::Selector, toleration::untolerated};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
-use std::collections::HashSet;
 
 /// Topology key with one domain per node.
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -45,22 +43,20 @@ impl Constraint {
         }
     }
 
-    /// Whether the Pods of a node count.
-    fn includes(&self, pod: &PodInfo, node: &NodeInfo) -> bool {
-        (!self.honor_affinity || matches_required(pod, node.object()))
-            && (!self.honor_taints || untolerated(&node.taints, &pod.tolerations).is_none())
-    }
-
     /// Counts the matching Pods by domain, on nodes that have all `required` labels.
     fn count(&self, pod: &PodInfo, snapshot: &Snapshot, required: &[String]) -> TopologyCounts {
         let selector = self.selector.clone();
         let pods = CountedPods::Selected { namespace: pod.namespace.clone(), selector };
-        let without_affinity = pod.node_selector.is_everything() && pod.node_terms.is_none();
-        if (without_affinity || !self.honor_affinity) && !self.honor_taints {
-            snapshot.count(pods, &self.key, required)
-        } else {
-            snapshot.count_filtered(pods, &self.key, required, |node| self.includes(pod, node))
+        let mut topology = Topology { required: required.to_vec(), ..Topology::of(&self.key) };
+        if self.honor_affinity {
+            topology.node_selector = pod.node_selector.clone();
+            topology.node_terms.clone_from(&pod.node_terms);
         }
+        if !self.honor_taints {
+            return snapshot.count(pods, topology);
+        }
+        let is_tolerated = |node: &NodeInfo| untolerated(&node.taints, &pod.tolerations).is_none();
+        snapshot.count_filtered(&pods, &topology, is_tolerated)
     }
 }
 
@@ -76,11 +72,6 @@ fn has_own(pod: &PodInfo) -> bool {
     let spec = pod.pod.spec.as_ref();
     spec.and_then(|spec| spec.topology_spread_constraints.as_ref())
         .is_some_and(|all| !all.is_empty())
-}
-
-/// Whether a node has the topology keys of all constraints.
-fn has_keys(node: &NodeInfo, constraints: &[Constraint]) -> bool {
-    constraints.iter().all(|one| node.label(&one.key).is_some())
 }
 
 /// Topology keys of all constraints.
@@ -108,7 +99,7 @@ fn filter<'a>(
         .collect();
     PreFilter::Check(Box::new(move |node: &NodeInfo| {
         for (at, one) in constraints.iter().enumerate() {
-            let Some(domain) = node.label(&one.key) else {
+            let Some(domain) = domains[at].domain_of(node) else {
                 return Verdict::unresolvable(
                     "node(s) didn't match pod topology spread constraints (missing required label)",
                 );
@@ -207,16 +198,18 @@ impl Spread {
         constraints: Vec<Constraint>,
         all_keys: bool,
     ) -> Self {
-        let ignored: Vec<bool> =
-            feasible.iter().map(|node| all_keys && !has_keys(node, &constraints)).collect();
-        let counted = || feasible.iter().zip(&ignored).filter(|(_, ignored)| !**ignored);
-        let size = |one: &Constraint| match one.key.as_str() {
-            HOSTNAME => counted().count(),
-            key => counted().filter_map(|(node, _)| node.label(key)).collect::<HashSet<_>>().len(),
-        };
-        let weights = constraints.iter().map(|one| (size(one) as f64 + 2.0).ln()).collect();
         let needed = if all_keys { keys(&constraints) } else { Vec::new() };
-        let domains = constraints.iter().map(|one| one.count(pod, snapshot, &needed)).collect();
+        let domains: Vec<TopologyCounts> =
+            constraints.iter().map(|one| one.count(pod, snapshot, &needed)).collect();
+        let has_keys = |node| domains.iter().all(|counts| counts.domain_of(node).is_some());
+        let ignored: Vec<bool> = feasible.iter().map(|node| all_keys && !has_keys(node)).collect();
+        let counted = || feasible.iter().zip(&ignored).filter(|(_, ignored)| !**ignored);
+        let size = |(one, counts): (&Constraint, &TopologyCounts)| match one.key.as_str() {
+            HOSTNAME => counted().count(),
+            _ => counts.domains_among(counted().map(|(node, _)| *node)),
+        };
+        let sizes = constraints.iter().zip(&domains).map(size);
+        let weights = sizes.map(|size| (size as f64 + 2.0).ln()).collect();
         Self { constraints, domains, weights, ignored }
     }
 }
@@ -227,7 +220,7 @@ impl Scorer for Spread {
     fn score(&self, node: &NodeInfo) -> i64 {
         let mut score = 0.0;
         for (at, one) in self.constraints.iter().enumerate() {
-            let Some(domain) = node.label(&one.key) else { continue };
+            let Some(domain) = self.domains[at].domain_of(node) else { continue };
             let there = self.domains[at].domain(domain);
             score += there as f64 * self.weights[at] + (one.max_skew - 1) as f64;
         }

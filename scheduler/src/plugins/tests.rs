@@ -5,6 +5,7 @@ use crate::{
     cycle::{Filters, scores},
     framework::{Snapshot, Verdict},
     node_info::NodeInfo,
+    node_info::Nodes,
     pod_info::PodInfo,
     testing::{Fixed, asking, config, fixed, holding, info, namespaces, node, pod, sized},
     volumes::AssumedVolumes,
@@ -17,7 +18,7 @@ fn verdicts(pod: &PodInfo, nodes: &[NodeInfo]) -> Vec<String> {
     let (config, namespaces, workloads) = (config(), namespaces(), Fixed(None));
     let assumed_volumes = AssumedVolumes::new();
     let snapshot = Snapshot::new(
-        nodes.iter().collect(),
+        Nodes::Listed(nodes.iter().collect()),
         &namespaces,
         &assumed_volumes,
         fixed(&workloads),
@@ -42,8 +43,13 @@ fn scored(plugin: &str, pod: &PodInfo, nodes: &[NodeInfo], group: Option<Value>)
     let (config, namespaces, workloads) = (config(), namespaces(), Fixed(group));
     let assumed_volumes = AssumedVolumes::new();
     let nodes: Vec<&NodeInfo> = nodes.iter().collect();
-    let snapshot =
-        Snapshot::new(nodes.clone(), &namespaces, &assumed_volumes, fixed(&workloads), &config);
+    let snapshot = Snapshot::new(
+        Nodes::Listed(nodes.clone().into()),
+        &namespaces,
+        &assumed_volumes,
+        fixed(&workloads),
+        &config,
+    );
     let plugin = PLUGINS.iter().find(|one| one.name() == plugin).unwrap();
     let Some(scorer) = plugin.pre_score(pod, &snapshot, &nodes) else {
         return vec![];
@@ -275,8 +281,13 @@ fn totals_are_weighted_sums() {
     let assumed_volumes = AssumedVolumes::new();
     let nodes = [plain("n1"), plain("n2")];
     let nodes: Vec<&NodeInfo> = nodes.iter().collect();
-    let snapshot =
-        Snapshot::new(nodes.clone(), &namespaces, &assumed_volumes, fixed(&workloads), &config);
+    let snapshot = Snapshot::new(
+        Nodes::Listed(nodes.clone().into()),
+        &namespaces,
+        &assumed_volumes,
+        fixed(&workloads),
+        &config,
+    );
     let pod = info(pod("p", json!({})));
     // Taints 3*100; fit 1*97 (100m of 4, 200Mi of 8Gi).
     assert_eq!(scores(&pod, &snapshot, &nodes), [397, 397]);
