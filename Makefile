@@ -77,9 +77,9 @@ release: setup ## Build the optimised binary
 	@echo "==> built $(CARGO_TARGET_DIR)/release/trireme"
 package: ## Build a Debian package and a tarball in dist/
 	@scripts/package.sh
-bench: release ## Run benchmarks: startup, failover, memory (BENCH=name)
-	cargo build --locked -p trireme -p bench
-	TRIREME=$(CARGO_TARGET_DIR)/release/trireme $(CARGO_TARGET_DIR)/debug/bench $(BENCH)
+bench: release ## Run benchmarks, most beside the real rival (BENCH=name; docs/testing.md lists them)
+	cargo build --locked --release -p trireme -p bench
+	TRIREME=$(CARGO_TARGET_DIR)/release/trireme $(CARGO_TARGET_DIR)/release/bench $(BENCH)
 facts: ## Generate the API registry from the data in SHARED
 	cargo run --locked -p facts-gen -- $(SHARED)/data apiserver/api/src/facts
 docs: ## Build the Rust documentation

@@ -1,15 +1,18 @@
 //! Benchmarks on real clusters. `make bench` runs all, `make bench BENCH=failover` one.
 //!
-//! Each figure is the median or maximum of several measurements in this run.
+//! `BENCH_ALONE=1` leaves out Kubernetes' programs, for profiling.
 
 #![allow(clippy::print_stdout, reason = "printing figures is its job")]
 
 mod api;
 mod busy;
 mod failover;
+mod fake_nodes;
 mod figures;
 mod images;
 mod node_loss;
+mod scale;
+mod scheduler;
 mod startup;
 mod store;
 mod usage;
@@ -17,7 +20,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 7] = [
+const BENCHES: [(&str, &str); 10] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -27,8 +30,19 @@ const BENCHES: [(&str, &str); 7] = [
     ),
     ("images", "pull and unpack an image, compared with containerd"),
     ("api", "processor time and memory of the API server, compared with kube-apiserver and etcd"),
+    ("lists", "lists of up to 150,000 Pods, compared with kube-apiserver and etcd"),
+    ("scheduler", "Pods bound per second on 5,000 nodes, compared with kube-scheduler"),
+    (
+        "scale",
+        "three masters with 5,000 nodes and 150,000 Pods: heartbeats, a rollout, a lost zone",
+    ),
     ("store", "the store compared with etcd, loaded by etcd's benchmark"),
 ];
+
+/// Whether Kubernetes' programs are left out.
+fn is_alone() -> bool {
+    std::env::var_os("BENCH_ALONE").is_some()
+}
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -49,6 +63,9 @@ async fn main() -> Result<()> {
             "failover" => failover::run().await?,
             "busy" => busy::run().await?,
             "api" => api::run().await?,
+            "lists" => api::run_lists().await?,
+            "scheduler" => scheduler::run().await?,
+            "scale" => scale::run().await?,
             "images" => images::run().await?,
             "node-loss" => node_loss::run().await?,
             _ => store::run().await?,

@@ -6,24 +6,17 @@
 
 use anyhow::{Context, Result, bail};
 use client::{Client, ListOptions, Patch};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{TryStreamExt, stream};
 use harness::{Cluster, Options, binary, until};
-use jiff::Timestamp;
-use k8s_openapi::{
-    api::{
-        coordination::v1::Lease,
-        core::v1::{Node, Pod, ServiceAccount},
-    },
-    apimachinery::pkg::apis::meta::v1::MicroTime,
-};
-use serde_json::{Value, json};
+use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use serde_json::json;
 use std::{
-    ops::Range,
     process::Stdio,
     time::{Duration, Instant},
 };
 use tokio::process::Command;
 
+use crate::fake_nodes::{self, WRITERS, beat, condition};
 use crate::usage::Usage;
 
 /// Number of nodes, unless `BENCH_NODES` is set.
@@ -32,21 +25,12 @@ const NODES: usize = 1000;
 const PODS: usize = 30;
 /// Number of zones, which all lose the same share. A zone evicts the Pods of one node every ten seconds.
 const ZONES: usize = 100;
-/// Concurrent requests while the objects are created.
-const WRITERS: usize = 64;
-/// Interval of Lease renewals; the kubelet's default.
-const HEARTBEAT: Duration = Duration::from_secs(10);
 /// Duration of the idle measurement.
 const QUIET: Duration = Duration::from_secs(10);
-/// Namespace of node Leases.
-const LEASES: &str = "kube-node-lease";
 
 /// Runs the benchmark and prints its figures.
 pub(crate) async fn run() -> Result<()> {
-    let nodes = match std::env::var("BENCH_NODES") {
-        Ok(text) => text.parse().context("BENCH_NODES must be a number")?,
-        Err(_) => NODES,
-    };
+    let nodes = fake_nodes::count(NODES)?;
     let lost = nodes * 3 / 10;
     let options = Options {
         masters: 1,
@@ -73,7 +57,7 @@ pub(crate) async fn run() -> Result<()> {
     })
     .await;
     let started = Instant::now();
-    create_nodes(&client, nodes).await?;
+    fake_nodes::create(&client, nodes, ZONES).await?;
     let all = tokio::spawn(beat(client.clone(), 0..nodes));
     create_pods(&client, nodes).await?;
     println!("{nodes} nodes with {} pods made in {:.0?}", nodes * PODS, started.elapsed());
@@ -121,30 +105,6 @@ async fn quiet(pid: u32) -> Result<f64> {
     }
 }
 
-fn node(number: usize) -> String {
-    format!("bench-{number}")
-}
-
-/// Creates Nodes and their Leases.
-async fn create_nodes(client: &Client, nodes: usize) -> Result<()> {
-    let all = stream::iter((0..nodes).map(Ok::<_, anyhow::Error>));
-    all.try_for_each_concurrent(WRITERS, |number| async move {
-        let name = node(number);
-        let labels = json!({"topology.kubernetes.io/zone": format!("zone-{}", number % ZONES)});
-        let node: Node =
-            serde_json::from_value(json!({"metadata": {"name": name, "labels": labels},
-            "status": {"conditions": [condition("Ready")], "capacity": {"pods": "110"}}}))?;
-        client.create(&node).await?;
-        let lease: Lease = serde_json::from_value(json!({
-            "metadata": {"name": name, "namespace": LEASES},
-            "spec": {"holderIdentity": name, "leaseDurationSeconds": 40,
-                "renewTime": MicroTime(Timestamp::now())}}))?;
-        client.create(&lease).await?;
-        Ok(())
-    })
-    .await
-}
-
 /// Creates running Pods that don't tolerate the loss of their node.
 async fn create_pods(client: &Client, nodes: usize) -> Result<()> {
     let all = stream::iter((0..nodes * PODS).map(Ok::<_, anyhow::Error>));
@@ -155,7 +115,7 @@ async fn create_pods(client: &Client, nodes: usize) -> Result<()> {
         };
         let pod: Pod = serde_json::from_value(json!({
             "metadata": {"name": name, "namespace": "default"},
-            "spec": {"nodeName": node(number / PODS),
+            "spec": {"nodeName": fake_nodes::name(number / PODS),
                 "containers": [{"name": "c", "image": "trireme.local/demo:1"}],
                 "tolerations": [tolerates("node.kubernetes.io/unreachable"),
                     tolerates("node.kubernetes.io/not-ready")]}}))?;
@@ -165,27 +125,4 @@ async fn create_pods(client: &Client, nodes: usize) -> Result<()> {
         Ok(())
     })
     .await
-}
-
-fn condition(kind: &str) -> Value {
-    json!({"type": kind, "status": "True"})
-}
-
-/// Renews the Leases of these nodes until the task is aborted.
-async fn beat(client: Client, nodes: Range<usize>) {
-    let mut tick = tokio::time::interval(HEARTBEAT);
-    loop {
-        tick.tick().await;
-        let renewed = json!({"spec": {"renewTime": MicroTime(Timestamp::now())}});
-        let all = stream::iter(nodes.clone());
-        all.for_each_concurrent(WRITERS, |number| {
-            let (client, patch) = (client.clone(), Patch::Merge(renewed.clone()));
-            async move {
-                if let Err(error) = client.patch::<Lease>(LEASES, &node(number), patch).await {
-                    println!("{}: no heartbeat: {error}", node(number));
-                }
-            }
-        })
-        .await;
-    }
 }

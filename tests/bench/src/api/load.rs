@@ -14,8 +14,8 @@ pub(crate) const OBJECTS: usize = 3000;
 /// Changes of a Pod that all watches see.
 pub(crate) const EVENTS: usize = 50;
 
-const PODS: &str = "/api/v1/namespaces/default/pods";
-const STRATEGIC: &str = "application/strategic-merge-patch+json";
+pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
+pub(super) const STRATEGIC: &str = "application/strategic-merge-patch+json";
 
 /// Equal requests.
 pub(crate) struct Load {
@@ -34,6 +34,8 @@ enum Kind {
     Apply,
     Update,
     Delete,
+    /// Creation, binding, status, graceful and final deletion.
+    LifeCycle,
 }
 
 /// Measured loads, in this order: later ones need the objects of earlier ones.
@@ -45,18 +47,19 @@ pub(crate) const LOADS: &[Load] = &[
     Load { name: "list 3000 Pods, protobuf", count: 20, kind: Kind::List("", "protobuf") },
     Load {
         name: "list 30 of 3000 Pods by label",
-        count: 100,
+        count: 1000,
         kind: Kind::List("?labelSelector=group%3Dg7", ""),
     },
     Load {
         name: "list the Pods of a node, of 3000",
-        count: 100,
+        count: 1000,
         kind: Kind::List("?fieldSelector=spec.nodeName%3Dnode-7", ""),
     },
     Load { name: "create a ConfigMap by server-side apply", count: OBJECTS, kind: Kind::Apply },
     Load { name: "change it by server-side apply", count: OBJECTS, kind: Kind::Apply },
     Load { name: "update a Pod's labels", count: OBJECTS, kind: Kind::Update },
     Load { name: "delete a Pod", count: OBJECTS / 2, kind: Kind::Delete },
+    Load { name: "life cycle of a Pod", count: OBJECTS / 3, kind: Kind::LifeCycle },
 ];
 
 impl Load {
@@ -100,13 +103,30 @@ impl Load {
                 let body = r#"{"gracePeriodSeconds": 0}"#;
                 send(client, Method::DELETE, &one, json, body).await?;
             }
+            Kind::LifeCycle => life_cycle(client, OBJECTS + number).await?,
         }
         Ok(())
     }
 }
 
+/// Sends the requests of a controller, the scheduler and a kubelet for one Pod.
+async fn life_cycle(client: &Client, number: usize) -> Result<()> {
+    let (json, one) = ("application/json", format!("{PODS}/pod-{number}"));
+    let mut pod = pod(number);
+    let node = pod["spec"]["nodeName"].take();
+    send(client, Method::POST, PODS, json, pod.to_string()).await?;
+    let binding = json!({"metadata": {"name": pod["metadata"]["name"]}, "target": {"name": node}});
+    send(client, Method::POST, &format!("{one}/binding"), json, binding.to_string()).await?;
+    let status = format!("{one}/status");
+    send(client, Method::PATCH, &status, STRATEGIC, running(number).to_string()).await?;
+    send(client, Method::DELETE, &one, json, "").await?;
+    send(client, Method::PATCH, &status, STRATEGIC, r#"{"status": {"phase": "Succeeded"}}"#)
+        .await?;
+    send(client, Method::DELETE, &one, json, r#"{"gracePeriodSeconds": 0}"#).await.map(drop)
+}
+
 /// A Pod as Deployments create it.
-fn pod(number: usize) -> serde_json::Value {
+pub(super) fn pod(number: usize) -> serde_json::Value {
     let probe = json!({"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 5});
     json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -137,7 +157,7 @@ fn pod(number: usize) -> serde_json::Value {
 }
 
 /// Status that a kubelet reports when the Pod's containers run.
-fn running(number: usize) -> serde_json::Value {
+pub(super) fn running(number: usize) -> serde_json::Value {
     let time = "2026-01-02T03:04:05Z";
     let conditions = ["PodScheduled", "Initialized", "ContainersReady", "Ready"]
         .map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": time}));

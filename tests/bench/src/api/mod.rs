@@ -1,14 +1,14 @@
 //! Comparison of our API server with kube-apiserver and etcd: processor time of all server processes per request, and
 //! their memory. `shared/oracles/build.sh etcd kube-apiserver` builds the programs.
 
+mod lists;
 mod load;
-mod server;
+pub(crate) mod server;
 
-use anyhow::{Result, bail};
-use std::path::Path;
+use anyhow::Result;
 use std::time::{Duration, Instant};
 
-use crate::store::tools;
+use crate::store::program;
 use load::{LOADS, Load, OBJECTS};
 use server::Server;
 
@@ -16,8 +16,8 @@ use server::Server;
 const QUIET: Duration = Duration::from_secs(20);
 /// Clients, each with a connection of its own.
 const CLIENTS: usize = 4;
-/// Watches of all Pods.
-const WATCHES: usize = 1000;
+/// Numbers of watches of one Pod.
+const WATCHES: [usize; 2] = [1000, 10_000];
 
 /// Results of one server.
 #[derive(Default)]
@@ -28,27 +28,28 @@ struct Results {
 
 /// Runs the benchmark and prints its table.
 pub(crate) async fn run() -> Result<()> {
-    let programs = tools()?;
-    if !programs.join("kube-apiserver").exists() {
-        bail!("no kube-apiserver: run shared/oracles/build.sh etcd kube-apiserver");
-    }
-    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
-    let [ours, theirs] = compare(root.path(), &programs).await?;
-    println!("{:<52} {:>12} {:>12} {:>7}", "", "trireme", "kube + etcd", "share");
-    for ((name, ours, unit), (_, theirs, _)) in ours.all.iter().zip(&theirs.all) {
-        println!("{name:<52} {ours:>9.1} {unit} {theirs:>9.1} {unit} {:>7.2}", ours / theirs);
-    }
-    Ok(())
+    compare(measure).await
 }
 
-async fn compare(root: &Path, programs: &Path) -> Result<[Results; 2]> {
-    let dirs = ["ours", "theirs"].map(|name| root.join(name));
-    for dir in &dirs {
-        std::fs::create_dir_all(dir)?;
+/// Runs the benchmark of large lists and prints its table.
+pub(crate) async fn run_lists() -> Result<()> {
+    compare(lists::measure).await
+}
+
+async fn compare(measure: impl AsyncFn(Server) -> Result<Results>) -> Result<()> {
+    let programs = [program("etcd")?, program("kube-apiserver")?];
+    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
+    let ours = measure(Server::ours(&root.path().join("ours"), &[]).await?).await?;
+    let theirs = match crate::is_alone() {
+        true => Results::default(),
+        false => measure(Server::theirs(&root.path().join("theirs"), &programs).await?).await?,
+    };
+    println!("{:<58} {:>12} {:>12} {:>7}", "", "trireme", "kube + etcd", "share");
+    for (at, (name, ours, unit)) in ours.all.iter().enumerate() {
+        let theirs = theirs.all.get(at).map_or(f64::NAN, |(_, value, _)| *value);
+        println!("{name:<58} {ours:>9.1} {unit} {theirs:>9.1} {unit} {:>7.3}", ours / theirs);
     }
-    let ours = measure(Server::ours(&dirs[0]).await?).await?;
-    let theirs = measure(Server::theirs(&dirs[1], programs).await?).await?;
-    Ok([ours, theirs])
+    Ok(())
 }
 
 async fn measure(server: Server) -> Result<Results> {
@@ -64,7 +65,9 @@ async fn measure(server: Server) -> Result<Results> {
             results.add(&format!("memory with {OBJECTS} Pods"), memory, "MB");
         }
     }
-    watches(&server, &mut results).await?;
+    for count in WATCHES {
+        watches(&server, count, &mut results).await?;
+    }
     server.stop().await?;
     Ok(results)
 }
@@ -92,35 +95,35 @@ async fn run_load(server: &Server, load: &'static Load) -> Result<(f64, f64)> {
 }
 
 /// Memory of a watch, and the processor time of an event for each.
-async fn watches(server: &Server, results: &mut Results) -> Result<()> {
+async fn watches(server: &Server, count: usize, results: &mut Results) -> Result<()> {
     let before = server.usage()?;
     let (events, mut received) = tokio::sync::mpsc::unbounded_channel();
     let mut readers = tokio::task::JoinSet::new();
     // Servers limit the streams of a connection to a hundred.
-    for _ in 0..WATCHES / 50 {
+    for _ in 0..count / 50 {
         let client = server.client()?;
         for _ in 0..50 {
             let (client, events) = (client.clone(), events.clone());
             readers.spawn(async move { load::watch(&client, &events).await });
         }
     }
-    for _ in 0..WATCHES {
+    for _ in 0..count {
         received.recv().await;
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
     let watching = server.usage()?;
-    let memory = watching.memory.saturating_sub(before.memory) as f64 / 1e3 / WATCHES as f64;
-    results.add(&format!("memory of a watch, of {WATCHES}"), memory, "kB");
+    let memory = watching.memory.saturating_sub(before.memory) as f64 / 1e3 / count as f64;
+    results.add(&format!("memory of a watch, of {count}"), memory, "kB");
     let client = server.client()?;
     for number in 0..load::EVENTS {
         load::touch(&client, number).await?;
     }
-    for _ in 0..load::EVENTS * WATCHES {
+    for _ in 0..load::EVENTS * count {
         received.recv().await;
     }
     let used = server.usage()?.processor_micros - watching.processor_micros;
-    let each = used as f64 / (load::EVENTS * WATCHES) as f64;
-    results.add("an event for one watch, processor time", each, "µs");
+    let each = used as f64 / (load::EVENTS * count) as f64;
+    results.add(&format!("an event for one of {count} watches, processor time"), each, "µs");
     readers.shutdown().await;
     Ok(())
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use client::{Client, Config, Tls};
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
@@ -21,32 +21,33 @@ const TOKEN: &str = "bench-token";
 pub(crate) struct Server {
     processes: Vec<Child>,
     port: u16,
+    /// Port of the store's clients.
+    store_port: u16,
 }
 
 impl Server {
     /// Starts `trireme apiserver` with its own store.
-    pub(crate) async fn ours(dir: &Path) -> Result<Self> {
+    pub(crate) async fn ours(dir: &Path, flags: &[&str]) -> Result<Self> {
         let [api, client, peer] = ports()?;
         let mut command = Command::new(harness::binary());
         // Under this name it creates its certificate.
-        command.arg0("kube-apiserver").arg("--data-dir=data");
+        command.arg0("kube-apiserver").arg("--data-dir=data").args(flags);
         command.args(store_flags(client, peer));
         let processes = vec![start(command.args(api_flags(dir, api)?), dir, "trireme")?];
-        Self { processes, port: api }.ready(dir).await
+        Self { processes, port: api, store_port: client }.ready(dir).await
     }
 
     /// Starts etcd and kube-apiserver.
-    pub(crate) async fn theirs(dir: &Path, programs: &Path) -> Result<Self> {
+    pub(crate) async fn theirs(dir: &Path, [etcd, kube_apiserver]: &[PathBuf; 2]) -> Result<Self> {
         let [api, client, peer] = ports()?;
-        let mut etcd = Command::new(programs.join("etcd"));
+        let mut etcd = Command::new(etcd);
         etcd.args(["--data-dir=data", "--log-level=error"]).args(store_flags(client, peer));
-        let mut server = Command::new(programs.join("kube-apiserver"));
+        let mut server = Command::new(kube_apiserver);
         server.arg(format!("--etcd-servers=http://127.0.0.1:{client}"));
-        let processes = vec![
-            start(&mut etcd, dir, "etcd")?,
-            start(server.args(api_flags(dir, api)?), dir, "kube-apiserver")?,
-        ];
-        Self { processes, port: api }.ready(dir).await
+        server.args(api_flags(dir, api)?);
+        let processes =
+            vec![start(&mut etcd, dir, "etcd")?, start(&mut server, dir, "kube-apiserver")?];
+        Self { processes, port: api, store_port: client }.ready(dir).await
     }
 
     async fn ready(mut self, dir: &Path) -> Result<Self> {
@@ -77,6 +78,23 @@ impl Server {
         Ok(Client::remote(config)?)
     }
 
+    /// URL of the store.
+    pub(crate) fn store_url(&self) -> String {
+        format!("http://127.0.0.1:{}", self.store_port)
+    }
+
+    /// Writes the administrator's kubeconfig. `path` must be in the server's directory.
+    pub(crate) fn write_kubeconfig(&self, path: &Path) -> Result<()> {
+        let server = format!("https://127.0.0.1:{}", self.port);
+        let cluster =
+            serde_json::json!({"server": server, "certificate-authority": "certs/apiserver.crt"});
+        let config = serde_json::json!({"apiVersion": "v1", "kind": "Config", "current-context": "bench",
+            "clusters": [{"name": "bench", "cluster": cluster}],
+            "users": [{"name": "bench", "user": {"token": TOKEN}}],
+            "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}]});
+        Ok(std::fs::write(path, config.to_string())?)
+    }
+
     /// Resource usage of all its processes since their start.
     pub(crate) fn usage(&self) -> Result<Usage> {
         let pids = self.processes.iter().map(|one| one.id().and_then(|id| id.try_into().ok()));
@@ -105,16 +123,23 @@ pub(crate) async fn send(
         "" => request,
         // Objects in protobuf, as typed clients read them.
         "protobuf" => request.header("accept", "application/vnd.kubernetes.protobuf"),
+        // As kubectl reads them.
+        "table" => request.header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io"),
         _ => request.header("content-type", media_type),
     };
     let response = client.call(request.body(body.into())?).await?;
     let status = response.status();
-    let read = response.into_body().collect().await;
-    let read = read.map_err(|error| anyhow::anyhow!("{path}: {error}"))?.to_bytes();
+    let failed = |error| anyhow::anyhow!("{path}: {error}");
+    let mut body = response.into_body();
     if !status.is_success() {
-        bail!("{path}: {status}: {}", String::from_utf8_lossy(&read));
+        let text = body.collect().await.map_err(failed)?.to_bytes();
+        bail!("{path}: {status}: {}", String::from_utf8_lossy(&text));
     }
-    Ok(read.len())
+    let mut bytes = 0;
+    while let Some(frame) = body.frame().await {
+        bytes += frame.map_err(failed)?.data_ref().map_or(0, Bytes::len);
+    }
+    Ok(bytes)
 }
 
 fn ports() -> Result<[u16; 3]> {
@@ -158,7 +183,8 @@ fn api_flags(dir: &Path, port: u16) -> Result<Vec<String>> {
     ])
 }
 
-fn start(command: &mut Command, dir: &Path, name: &str) -> Result<Child> {
+/// Starts a program in `dir`, with its log there.
+pub(crate) fn start(command: &mut Command, dir: &Path, name: &str) -> Result<Child> {
     let log = std::fs::File::create(dir.join(format!("{name}.log")))?;
     let command = command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?);
     command.stderr(log).kill_on_drop(true).spawn().with_context(|| format!("starting {name}"))

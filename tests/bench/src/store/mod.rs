@@ -122,15 +122,25 @@ pub(crate) async fn run() -> Result<()> {
     Ok(())
 }
 
-/// Directory of etcd and its benchmark.
-pub(crate) fn tools() -> Result<PathBuf> {
+/// Directory of the programs that `shared/oracles/build.sh` builds.
+fn oracles() -> PathBuf {
     let home = std::env::var_os("HOME").map(PathBuf::from).unwrap_or_default();
     let oracles = std::env::var_os("ORACLES").map(PathBuf::from);
-    let bin = oracles.unwrap_or_else(|| home.join(".cache/trireme-oracles")).join("bin");
-    if !bin.join("benchmark").exists() || !bin.join("etcd").exists() {
-        bail!("no etcd and benchmark in {}: run shared/oracles/build.sh etcd", bin.display());
+    oracles.unwrap_or_else(|| home.join(".cache/trireme-oracles")).join("bin")
+}
+
+/// Path of a program of etcd or Kubernetes.
+pub(crate) fn program(name: &str) -> Result<PathBuf> {
+    let path = oracles().join(name);
+    if !path.exists() {
+        bail!("no {}: run shared/oracles/build.sh {name}", path.display());
     }
-    Ok(bin)
+    Ok(path)
+}
+
+/// Directory of etcd and its benchmark, which are built together.
+pub(crate) fn tools() -> Result<PathBuf> {
+    program("etcd").map(|_| oracles())
 }
 
 async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
