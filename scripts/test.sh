@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Runs all tests; the arguments are the command of the integration tests.
 #
-# Integration tests mostly wait. Meanwhile the unit tests are compiled and the simulation runs, at the lowest priority:
-# both only need processor time. Unit tests have real timeouts, so they run afterwards.
+# Integration tests mostly wait. Meanwhile the unit tests are compiled and the long tests in virtual time run, at the
+# lowest priority: both only need processor time. Other unit tests have real timeouts, so they run afterwards.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-unit=(cargo test --locked --workspace --exclude suite)
+unit=(cargo test --locked --workspace --exclude suite --lib --bins --tests)
+simulation=every_invariant_holds
+month=disk_and_memory_stay_flat_for_a_month
 log=$(mktemp)
 
 # The delay lets the integration tests take cargo's lock first. Job control gives the job a process group.
@@ -14,8 +16,7 @@ set -m
 {
   sleep 5
   nice -n 19 cargo build --locked -p trireme -p runtime --example shim
-  nice -n 19 "${unit[@]}" --lib --bins --tests --no-run
-  nice -n 19 "${unit[@]}" --test seeds
+  nice -n 19 "${unit[@]}" -- "$simulation" "$month"
 } >"$log" 2>&1 </dev/null &
 background=$!
 set +m
@@ -27,8 +28,9 @@ echo "==> integration tests on real clusters"
 echo "==> simulation of the store"
 status=0
 wait $background || status=$?
-grep -v '^ *\(Compiling\|Executable\) ' "$log"
+grep -v -e '^ *\(Compiling\|Running\) ' -e '^running 0 tests' -e ' 0 passed; 0 failed' -e '^$' "$log"
 [ $status = 0 ] || exit $status
 
 echo "==> unit tests and source layout"
-"${unit[@]}" --lib --bins --tests -- --skip every_invariant_holds
+# Many of them wait for elections or the disk, so more run at once than there are processors.
+"${unit[@]}" -- --test-threads=$(($(nproc) + 2)) --skip "$simulation" --skip "$month"

@@ -17,6 +17,8 @@ use crate::{Config, Error, Handle, Initial, hash, metrics, serve_on, start};
 
 pub(super) use stdx::wait::{until, wait_until};
 
+const FLUSH_THREADS: i32 = 16;
+
 /// Whether the client may retry a request after this error.
 pub(super) fn is_retryable(error: &Error) -> bool {
     error.code() == Code::Unavailable || *error == Error::TooManyRequests
@@ -127,6 +129,9 @@ impl Cluster {
 
     /// Configures a cluster without starting it.
     pub(super) fn prepared(size: usize, change: impl Fn(&mut Config)) -> Self {
+        // All databases of a process share one thread for flushes, and closing one flushes it. With the members of
+        // many tests in this process, a restart would wait longer than its timeout for the lock.
+        rocksdb::Env::new().unwrap().set_high_priority_background_threads(FLUSH_THREADS);
         let dir = tempfile::tempdir().unwrap();
         let mut configs: Vec<Config> = (0..size)
             .map(|at| {
