@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use client::watch::{Event, Start};
 use client::{DeleteOptions, Selection};
-use harness::{Cluster, Options, resident};
+use harness::{Cluster, Options, anonymous, resident};
 use k8s_openapi::api::core::v1::Pod;
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,8 @@ pub(crate) async fn run() -> Result<()> {
     for one in ["members", "nodes"].iter().filter_map(|g| status[*g].as_array()).flatten() {
         let pid = i32::try_from(one["pid"].as_i64().context("a pid")?)?;
         let name = one["name"].as_str().unwrap_or_default();
-        println!("idle memory of {name:<12} {}", figures::megabytes(resident(pid)?));
+        let [all, own] = [resident(pid)?, anonymous(pid)?].map(figures::megabytes);
+        println!("idle memory of {name:<12} {all}, without the program's file {own}");
     }
     cluster.stop().await
 }

@@ -21,7 +21,7 @@ pub mod workload;
 pub use cluster::{Cluster, Options, binary};
 pub use kubectl::{Kubectl, Output};
 pub use load::{Writer, Writes};
-pub use memory::{MemoryLimit, resident};
+pub use memory::{MemoryLimit, anonymous, resident};
 pub use shared_cluster::{ClusterRef, SharedCluster};
 pub use stdx::wait::{POLL_INTERVAL, WAIT_TIMEOUT, until, until_some};
 

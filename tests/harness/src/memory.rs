@@ -8,9 +8,20 @@ const ROOT: &str = "/sys/fs/cgroup";
 
 /// Resident memory of a process in bytes.
 pub fn resident(pid: i32) -> Result<u64> {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// Resident memory without the pages of files, such as the program's own. The kernel maps more or fewer of those,
+/// depending on its page cache.
+pub fn anonymous(pid: i32) -> Result<u64> {
+    status_bytes(pid, "RssAnon:")
+}
+
+fn status_bytes(pid: i32, field: &str) -> Result<u64> {
     let text =
         std::fs::read_to_string(format!("/proc/{pid}/status")).context("reading its status")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
+    let line = text.lines().find_map(|line| line.strip_prefix(field));
+    let line = line.with_context(|| format!("no {field} in its status"))?;
     let kib: u64 = line.trim().trim_end_matches(" kB").trim().parse()?;
     Ok(kib * 1024)
 }
