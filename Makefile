@@ -30,9 +30,7 @@ dev: build ## Run a local cluster with 3 masters and 2 nodes until Ctrl-C (MASTE
 	$(BIN) dev --masters $(MASTERS) --nodes $(NODES) --data-dir $(DATA_DIR) $(DEV_FLAGS)
 
 test: setup ## Run all checks: format, lints, unit tests and integration tests on real clusters (needs root)
-	@echo "==> format and lints"
-	@$(MAKE) --no-print-directory fmt clippy
-	@$(MAKE) --no-print-directory build
+	@$(MAKE) --no-print-directory fmt build
 	@scripts/test.sh $(SUITE)
 
 verify: fmt clippy tidy deny unused unit ## Run all checks that need no cluster

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs all tests; the arguments are the command of the integration tests.
+# Runs all tests and clippy; the arguments are the command of the integration tests.
 #
-# Integration tests mostly wait. Meanwhile the unit tests are compiled and the long tests in virtual time run, at the
-# lowest priority: both only need processor time. Other unit tests have real timeouts, so they run afterwards.
+# Integration tests mostly wait. Meanwhile the unit tests are compiled, and clippy and the long tests in virtual time run,
+# at the lowest priority: they only need processor time. Other unit tests have real timeouts, so they run afterwards.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,7 +16,11 @@ set -m
 {
   sleep 5
   nice -n 19 cargo build --locked -p trireme -p runtime --example shim
+  nice -n 19 "${unit[@]}" --no-run --quiet
+  { sleep 5; nice -n 19 make --no-print-directory clippy; } &
+  lints=$!
   nice -n 19 "${unit[@]}" -- "$simulation" "$month"
+  wait $lints
 } >"$log" 2>&1 </dev/null &
 background=$!
 set +m
@@ -25,10 +29,10 @@ trap 'kill -- -$background 2>/dev/null || true; rm -f "$log"' EXIT
 echo "==> integration tests on real clusters"
 "$@"
 
-echo "==> simulation of the store"
+echo "==> lints and simulation of the store"
 status=0
 wait $background || status=$?
-grep -v -e '^ *\(Compiling\|Running\) ' -e '^running 0 tests' -e ' 0 passed; 0 failed' -e '^$' "$log"
+grep -v -e '^ *\(Checking\|Compiling\|Running\) ' -e '^running 0 tests' -e ' 0 passed; 0 failed' -e '^$' "$log"
 [ $status = 0 ] || exit $status
 
 echo "==> unit tests and source layout"
