@@ -14,6 +14,16 @@ const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 pub(crate) fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
+/// Index of the bound Pods by node.
+pub(crate) const BY_NODE: &str = "node";
+
+/// Adds the index [`BY_NODE`].
+pub(crate) fn index_by_node(informer: &client::Informer<Pod>) {
+    informer.index(BY_NODE, |pod| {
+        let node = node(pod);
+        if node.is_empty() { Vec::new() } else { vec![node.to_owned()] }
+    });
+}
 
 pub(crate) fn is_finished(pod: &Pod) -> bool {
     matches!(phase(pod), "Succeeded" | "Failed")

@@ -49,14 +49,17 @@ fn watch(watch: &mut Watch<'_>) {
     watch.primary::<Service>();
     watch.changes::<Pod>(backends::services_of);
     watch.maps::<EndpointSlice>(|_, slice| service_of(slice, MANAGER).into_iter().collect());
-    // Endpoints depend on the existence and the zone of their nodes.
-    watch.changes::<Node>(|ctx, old, new| {
-        let same = old.is_some() && new.is_some() && old.map(zone) == new.map(zone);
-        if same {
-            return Vec::new();
-        }
-        ctx.cache::<Service>().list().iter().map(|service| Key::of(&**service)).collect()
-    });
+    pods::index_by_node(&watch.reads::<Pod>());
+    watch.changes::<Node>(services_on);
+}
+
+/// The Services with Pods on a node that came, went or changed its zone.
+fn services_on(ctx: &Ctx, old: Option<&Node>, new: Option<&Node>) -> Vec<Key> {
+    let Some(node) = new.or(old).filter(|_| old.map(zone) != new.map(zone)) else {
+        return Vec::new();
+    };
+    let pods = ctx.cache::<Pod>().by_index(pods::BY_NODE, crate::node::name(node));
+    pods.iter().flat_map(|pod| backends::services_of(ctx, None, Some(pod))).collect()
 }
 
 /// Adds the index [`BY_SERVICE`].

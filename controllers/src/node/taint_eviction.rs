@@ -25,8 +25,6 @@ use tokio::sync::Notify;
 const DEFAULT_TOLERATION_SECONDS: i64 = 300;
 /// Delay before failed evictions are repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// Index of the Pods by node.
-pub(crate) const BY_NODE: &str = "node";
 
 pub(crate) const DEF: Controller = Controller {
     name: "taint-eviction-controller",
@@ -36,16 +34,8 @@ pub(crate) const DEF: Controller = Controller {
 };
 
 fn watch(watch: &mut Watch<'_>) {
-    index(&watch.reads::<Pod>());
+    pods::index_by_node(&watch.reads::<Pod>());
     watch.reads::<Node>();
-}
-
-/// Adds the index [`BY_NODE`].
-pub(crate) fn index(informer: &client::Informer<Pod>) {
-    informer.index(BY_NODE, |pod| {
-        let node = pods::node(pod);
-        if node.is_empty() { Vec::new() } else { vec![node.to_owned()] }
-    });
 }
 
 /// Time at which a Pod has to be evicted; `None` for never. `since` applies to taints without
@@ -202,7 +192,7 @@ async fn evict_due(ctx: &Ctx, planned: &mut Planned) -> Option<Duration> {
     let nodes = ctx.cache::<Node>().list();
     let pods = ctx.cache::<Pod>();
     let default_seconds = ctx.config.profile.times().default_toleration;
-    let pods_of = |node: &str| pods.by_index(BY_NODE, node);
+    let pods_of = |node: &str| pods.by_index(pods::BY_NODE, node);
     let evictions = plan(&nodes, pods_of, planned, ctx.now(), default_seconds);
     for (uid, plan) in planned.iter().filter(|(uid, _)| !evictions.planned.contains_key(*uid)) {
         record_cancellation(ctx, uid, &plan.pod);

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use harness::{Cluster, Options, SharedCluster, until, until_some};
+use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -188,5 +189,24 @@ async fn host_port_is_open_as_long_as_its_pod_exists() -> Result<()> {
     ns.delete("v1/pods", "first").await?;
     let closed = || async { fetch_from_outside(&one, 18080).await.is_none() };
     until("the port is closed", closed).await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endpoints_follow_the_zone_of_their_node() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let (ns, client) = (Namespace::create(&cluster, "zones").await?, cluster.client()?);
+    server(&ns, "web", "node-2", "web").await?;
+    service(&ns, "web", json!({})).await?;
+    let path = ns.path("discovery.k8s.io/v1/endpointslices");
+    let endpoint = async || {
+        let slices = client.request(http::Method::GET, &path, None).await.unwrap_or_default();
+        slices["items"][0]["endpoints"][0].clone()
+    };
+    until("the Service has its endpoint", || async { endpoint().await["nodeName"] == "node-2" })
+        .await;
+    let zone = json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "east"}}});
+    client.patch::<Node>("", "node-2", client::Patch::Merge(zone)).await?;
+    until("the endpoint has the zone", || async { endpoint().await["zone"] == "east" }).await;
     cluster.release().await
 }

@@ -20,7 +20,7 @@ mod zones;
 use super::{
     await_cached, name, ready,
     self_fencing::{self, LEASE_NAMESPACE, Leases},
-    taint_eviction, taints,
+    taints,
 };
 use crate::{
     controller::{Controller, Mode},
@@ -61,7 +61,7 @@ pub(crate) const DEF: Controller = Controller {
 };
 
 fn watch(watch: &mut Watch<'_>) {
-    taint_eviction::index(&watch.reads::<Pod>());
+    pods::index_by_node(&watch.reads::<Pod>());
     watch.reads::<Node>();
     watch.reads::<Lease>();
     watch.reads::<PersistentVolumeClaim>();
@@ -137,7 +137,7 @@ impl Monitor {
         let mut ended = Vec::new();
         let mut fenced = Vec::new();
         for node in nodes.iter().filter(|node| is_unreachable(node)) {
-            let mut all = ctx.cache::<Pod>().by_index(taint_eviction::BY_NODE, name(node));
+            let mut all = ctx.cache::<Pod>().by_index(pods::BY_NODE, name(node));
             all.retain(|pod| pods::is_terminating(pod));
             let (single, ordinary): (Vec<_>, Vec<_>) =
                 all.into_iter().partition(|pod| self_fencing::is_single_instance(ctx, pod));
@@ -300,7 +300,7 @@ async fn mark_unknown(ctx: &Ctx, node: &Arc<Node>) {
 }
 
 fn ready_pods(ctx: &Ctx, node: &Node) -> Vec<Arc<Pod>> {
-    let mut all = ctx.cache::<Pod>().by_index(taint_eviction::BY_NODE, name(node));
+    let mut all = ctx.cache::<Pod>().by_index(pods::BY_NODE, name(node));
     all.retain(|pod| pods::is_ready(pod));
     all
 }
