@@ -5,15 +5,15 @@ use k8s_openapi::{
     api::core::v1::{Pod, PodCondition, PodTemplateSpec},
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
-use std::{cmp::Ordering, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::Duration,
+};
 
 /// Annotation with the cost of deleting a Pod when scaling down.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
-
-/// Empty without status.
-pub(crate) fn phase(pod: &Pod) -> &str {
-    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
-}
 /// Index of the bound Pods by node.
 pub(crate) const BY_NODE: &str = "node";
 
@@ -23,6 +23,11 @@ pub(crate) fn index_by_node(informer: &client::Informer<Pod>) {
         let node = node(pod);
         if node.is_empty() { Vec::new() } else { vec![node.to_owned()] }
     });
+}
+
+/// Empty without status.
+pub(crate) fn phase(pod: &Pod) -> &str {
+    pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
 pub(crate) fn is_finished(pod: &Pod) -> bool {
@@ -112,47 +117,33 @@ pub(crate) fn created(pod: &Pod) -> Option<Timestamp> {
     pod.metadata.creation_timestamp.as_ref().map(|time| time.0)
 }
 
-/// Order in which Pods are deleted when scaling down, as upstream's `ActivePodsWithRanks`. Each Pod
-/// comes with its rank: the number of related Pods on its node.
-pub(crate) fn deletion_order(one: (&Pod, usize), two: (&Pod, usize), now: Timestamp) -> Ordering {
-    let ((a, a_rank), (b, b_rank)) = (one, two);
-    let assigned = |pod: &Pod| !node(pod).is_empty();
-    let phase_rank = |pod: &Pod| match phase(pod) {
+/// Sort key for the order in which Pods are deleted when scaling down, after upstream's
+/// `ActivePodsWithRanks`. `rank` is the number of related Pods on its node.
+///
+/// Upstream compares in pairs, by a rule that is not transitive; Rust's sort panics on such a rule.
+pub(crate) fn deletion_order(pod: &Pod, rank: usize, now: Timestamp) -> impl Ord + use<> {
+    let phase = match phase(pod) {
         "Pending" => 0,
         "Unknown" => 1,
         _ => 2,
     };
-    assigned(a)
-        .cmp(&assigned(b))
-        .then_with(|| phase_rank(a).cmp(&phase_rank(b)))
-        .then_with(|| is_ready(a).cmp(&is_ready(b)))
-        .then_with(|| deletion_cost(a).cmp(&deletion_cost(b)))
-        .then_with(|| b_rank.cmp(&a_rank))
-        .then_with(|| younger_first(a, b, ready_since(a), ready_since(b), now))
-        .then_with(|| restarts(b).cmp(&restarts(a)))
-        .then_with(|| younger_first(a, b, created(a), created(b), now))
+    (
+        !node(pod).is_empty(),
+        phase,
+        is_ready(pod),
+        deletion_cost(pod),
+        Reverse(rank),
+        ready_since(pod).map(|since| age_order(since, now)),
+        Reverse(restarts(pod)),
+        created(pod).map(|created| age_order(created, now)),
+    )
 }
 
-/// Younger first. Ages of the same magnitude (power of two) count as equal; then the uid decides.
-fn younger_first(
-    a: &Pod,
-    b: &Pod,
-    a_time: Option<Timestamp>,
-    b_time: Option<Timestamp>,
-    now: Timestamp,
-) -> Ordering {
-    if a_time == b_time {
-        return Ordering::Equal;
-    }
-    let (Some(a_time), Some(b_time)) = (a_time, b_time) else {
-        // A missing time counts as the youngest.
-        return a_time.is_some().cmp(&b_time.is_some());
-    };
-    let magnitude = |time: Timestamp| {
-        let age = now.duration_since(time).as_nanos();
-        if age <= 0 { -1 } else { i64::from(age.ilog2()) }
-    };
-    magnitude(a_time).cmp(&magnitude(b_time)).then_with(|| a.metadata.uid.cmp(&b.metadata.uid))
+/// Sort key: younger first. Ages of the same magnitude (power of two) are in an arbitrary order, so that scaling down
+/// doesn't always hit the Pods that the last scaling up has added.
+fn age_order(time: Timestamp, now: Timestamp) -> (Option<u32>, u64) {
+    let magnitude = now.duration_since(time).as_nanos().checked_ilog2();
+    (magnitude, BuildHasherDefault::<DefaultHasher>::new().hash_one(time))
 }
 
 /// A Pod from a template, named by the API server with `prefix`.
@@ -183,6 +174,7 @@ mod tests {
     use super::*;
     use crate::testing::pod;
     use serde_json::json;
+    use std::cmp::Ordering;
 
     fn at(text: &str) -> Timestamp {
         text.parse().expect("a time")
@@ -190,7 +182,7 @@ mod tests {
 
     fn first<'a>(one: &'a Pod, two: &'a Pod) -> &'a str {
         let now = at("2026-11-25T00:00:00Z");
-        match deletion_order((one, 1), (two, 1), now) {
+        match deletion_order(one, 1, now).cmp(&deletion_order(two, 1, now)) {
             Ordering::Less => name(one),
             Ordering::Greater => name(two),
             Ordering::Equal => "equal",

@@ -95,7 +95,7 @@ pub(crate) fn plan(
     }
     let rank = |pod: &Arc<Pod>| ranks.get(pods::node(pod)).copied().unwrap_or(0);
     let mut order = active.to_vec();
-    order.sort_by(|a, b| pods::deletion_order((a, rank(a)), (b, rank(b)), now));
+    order.sort_by_cached_key(|pod| pods::deletion_order(pod, rank(pod), now));
     order.truncate(surplus);
     Some(Change::Delete(order))
 }
@@ -313,6 +313,26 @@ mod tests {
             panic!("one too many")
         };
         assert_eq!(pods::node(&gone[0]), "x");
+    }
+
+    #[test]
+    fn many_pods_of_similar_ages_are_deleted_youngest_first() {
+        let start: Timestamp = "2026-01-01T00:00:00Z".parse().expect("a time");
+        let at = |seconds: i64| start + jiff::SignedDuration::from_secs(seconds);
+        let ready_at = |number: i64| {
+            // Times have seconds, so many Pods share one. Every tenth Pod is much younger.
+            let since = at(if number % 10 == 0 { 990 } else { 20 + number % 7 });
+            let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": since});
+            let over = json!({"metadata": {"creationTimestamp": at(number % 13)},
+                "status": {"phase": "Running", "conditions": [ready]}});
+            Arc::new(pod(&(number * 7919 % 1000).to_string(), over))
+        };
+        let list: Vec<_> = (0..1000).map(ready_at).collect();
+        let Some(Change::Delete(gone)) = plan(900, &list, &[], at(1000)) else {
+            panic!("a hundred too many")
+        };
+        assert_eq!(gone.len(), 100);
+        assert!(gone.iter().all(|pod| pods::ready_since(pod) == Some(at(990))));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl Step<'_> {
         let wanted = usize::try_from(wanted).unwrap_or(0);
         let mut surplus: Vec<Arc<Pod>> = Vec::new();
         let mut order = self.active.clone();
-        order.sort_by(|a, b| pods::deletion_order((a, 0), (b, 0), now));
+        order.sort_by_cached_key(|pod| pods::deletion_order(pod, 0, now));
         if self.is_indexed() {
             let mut by_index: BTreeMap<i32, Vec<Arc<Pod>>> = BTreeMap::new();
             for pod in order {
