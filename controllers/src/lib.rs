@@ -20,6 +20,7 @@ mod hash;
 mod intstr;
 mod owners;
 mod parallel;
+mod pause;
 mod pod_resources;
 mod pods;
 

@@ -10,21 +10,20 @@ use crate::{
     core,
     ctx::{Action, Ctx, Key},
     error::Error,
-    gc, network, node, policy, rbac, storage,
+    gc, network, node,
+    pause::with_pause,
+    policy, rbac, storage,
     watch::Watch,
 };
 use client::{Client, Informers, queue::Queue};
-use futures::FutureExt;
-use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, task::Poll, time::Duration};
+use futures::{FutureExt, future::BoxFuture};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use stdx::Shutdown;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::task::JoinSet;
 use tracing::Instrument;
 
 /// Interval at which a key is checked whose own writes the caches don't contain yet.
 const OWN_WRITE_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Computation from which a key pauses after its reconciliation.
-const EXPENSIVE: Duration = Duration::from_millis(5);
-const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// Interval between health checks of the API server.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -86,7 +85,16 @@ pub fn start_informers(informers: &Informers) {
 
 /// Runs the controllers until shutdown. Runs only while this process leads, with the client of that
 /// term.
-pub async fn run(
+pub fn run(
+    config: Config,
+    client: Client,
+    informers: Informers,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_all(config, client, informers, shutdown))
+}
+
+async fn run_all(
     config: Config,
     client: Client,
     informers: Informers,
@@ -211,23 +219,6 @@ async fn work(
     }
 }
 
-/// Runs a reconciliation, and returns with its result how long its key must pause.
-///
-/// A ReplicaSet or Service looks at all its Pods whenever one changes, so a rollout would cost the square of their
-/// number. The pause limits one key to a tenth of a processor; the changes meanwhile share one reconciliation. Only the
-/// computation before the first wait is measured, which leaves out the API server's work on the writes.
-async fn with_pause<F: Future>(reconciliation: F) -> (F::Output, Duration) {
-    let mut reconciliation = pin!(reconciliation);
-    let began = Instant::now();
-    let first = futures::poll!(&mut reconciliation);
-    let took = began.elapsed();
-    let pause = if took < EXPENSIVE { Duration::ZERO } else { (9 * took).min(MAX_PAUSE) };
-    match first {
-        Poll::Ready(result) => (result, pause),
-        Poll::Pending => (reconciliation.await, pause),
-    }
-}
-
 /// Queues a key again as the result demands, and logs its error.
 fn requeue(queue: &Queue<Key>, key: &Key, result: Result<Action, Error>) {
     match result {
@@ -252,19 +243,6 @@ fn requeue(queue: &Queue<Key>, key: &Key, result: Result<Action, Error>) {
 mod tests {
     use super::*;
     use std::collections::HashSet;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_key_pauses_after_a_long_computation() {
-        // Like a computation, `advance` moves the clock before it first waits.
-        let ((), pause) = with_pause(tokio::time::advance(EXPENSIVE)).await;
-        assert_eq!(pause, 9 * EXPENSIVE);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_key_does_not_pause_after_a_long_wait() {
-        let ((), pause) = with_pause(tokio::time::sleep(MAX_PAUSE)).await;
-        assert_eq!(pause, Duration::ZERO);
-    }
 
     #[test]
     fn every_controller_has_its_own_name() {

@@ -12,6 +12,7 @@ use crate::{
 };
 use client::selector::Selector;
 use client::{Change, Client, Informer, Informers};
+use futures::future::BoxFuture;
 use k8s_openapi::api::{
     core::v1::{Namespace, Node, Pod},
     policy::v1::PodDisruptionBudget,
@@ -177,7 +178,16 @@ pub fn start_informers(informers: &Informers) {
 }
 
 /// Schedules Pods until `shutdown`. Runs only while this process leads.
-pub async fn run(
+pub fn run(
+    config: Config,
+    client: Client,
+    informers: Informers,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(schedule_until_shutdown(config, client, informers, shutdown))
+}
+
+async fn schedule_until_shutdown(
     config: Config,
     client: Client,
     informers: Informers,

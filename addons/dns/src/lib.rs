@@ -22,6 +22,7 @@ pub use corefile::CorefileError;
 pub use error::Error;
 
 use client::Client;
+use futures::future::BoxFuture;
 use std::path::PathBuf;
 use stdx::Shutdown;
 
@@ -35,6 +36,6 @@ pub struct Config {
 }
 
 /// Runs the server until the shutdown, plus the `lameduck` duration of the `health` plugin.
-pub async fn run(config: Config, shutdown: Shutdown) -> Result<(), Error> {
-    server::run(config, shutdown).await
+pub fn run(config: Config, shutdown: Shutdown) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(server::run(config, shutdown))
 }

@@ -1,6 +1,7 @@
 //! The API server: shared state, start and shutdown.
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -83,7 +84,15 @@ pub struct Server {
 
 impl Server {
     /// Listens and starts background tasks. `/readyz` reports when they are ready.
-    pub async fn start(
+    pub fn start(
+        config: Config,
+        storage: storage::Shared,
+        shutdown: Shutdown,
+    ) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
+        Box::pin(Self::listen(config, storage, shutdown))
+    }
+
+    async fn listen(
         config: Config,
         storage: storage::Shared,
         shutdown: Shutdown,

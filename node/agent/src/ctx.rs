@@ -24,8 +24,8 @@ pub(crate) struct Ctx {
     pub(crate) config: Config,
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
-    /// Name of the runtime, the scheme of container ids in statuses.
-    pub(crate) runtime_name: String,
+    /// Read once, because that starts a process. Its name is the scheme of container ids in statuses.
+    pub(crate) runtime_version: runtime::Version,
     /// The pod network. Without one, Pods get addresses from `ip_allocator` that nothing routes to.
     pub(crate) network: Option<Network>,
     pub(crate) host_ports: Option<Arc<dyn HostPorts>>,

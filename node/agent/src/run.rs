@@ -26,6 +26,7 @@ use crate::volume::watched_objects::WatchedObjects;
 use crate::{eviction, orphaned_pods};
 use client::events::Recorder;
 use client::{Client, Informer, Informers, Selection};
+use futures::future::BoxFuture;
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod};
 use network::Network;
@@ -51,7 +52,17 @@ pub struct Links {
 }
 
 /// Runs a node's agent until `shutdown`. Pods keep running after that.
-pub async fn run(
+pub fn run(
+    config: Config,
+    client: Client,
+    links: Links,
+    runtime: Arc<dyn Runtime>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<()>> {
+    Box::pin(run_components(config, client, links, runtime, shutdown))
+}
+
+async fn run_components(
     config: Config,
     client: Client,
     links: Links,
@@ -67,18 +78,19 @@ pub async fn run(
     let mode = std::fs::Permissions::from_mode(0o750);
     std::fs::set_permissions(&config.data_dir, mode)
         .map_err(Error::io("set mode of", &config.data_dir))?;
-    let registration = registration::register(&config, &client, &*runtime, &shutdown);
+    let version = runtime.version().await?;
+    let registration = registration::register(&config, &client, &version, &shutdown);
     let pod_cidr = match Box::pin(registration).await {
         Err(_) if shutdown.is_triggered() => return Ok(()),
         pod_cidr => pod_cidr?,
     };
     let node = client.find::<Node>("", &config.name).await.ok().flatten();
     let peers = links.peers.clone();
-    let ctx = Box::pin(context(config, client, links, runtime, pod_cidr, &shutdown)).await?;
-    let version = ctx.runtime.version().await?;
+    let ctx = context(config, client, links, (runtime, version), pod_cidr, &shutdown);
+    let ctx = Box::pin(ctx).await?;
     let reporter = StatusReporter {
         capacity: object::capacity(&ctx.config, machine::resources(&ctx.config.data_dir)),
-        system_info: machine::system_info(&ctx.config.version, &version),
+        system_info: machine::system_info(&ctx.config.version, &ctx.runtime_version),
         pod_cidr,
         // Transition times continue after a restart.
         conditions: node.map(conditions).unwrap_or_default(),
@@ -119,7 +131,7 @@ async fn context(
     config: Config,
     client: Client,
     links: Links,
-    runtime: Arc<dyn Runtime>,
+    (runtime, runtime_version): (Arc<dyn Runtime>, runtime::Version),
     pod_cidr: Ipv4Net,
     shutdown: &Shutdown,
 ) -> Result<Arc<Ctx>> {
@@ -140,7 +152,7 @@ async fn context(
     let informers = Informers::new(client.clone(), shutdown.child());
     Ok(Arc::new(Ctx {
         network: open_network(&config, pod_cidr).await?,
-        runtime_name: runtime.version().await?.name,
+        runtime_version,
         ip_allocator: IpAllocator::new(pod_cidr),
         services: informers.of(),
         images: Arc::new(images),

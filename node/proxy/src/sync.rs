@@ -4,6 +4,7 @@ use crate::dataplane::Dataplane;
 use crate::plan::{self, Owner, Rules};
 use crate::{Config, Error, HostPorts};
 use client::{Change, Informer, Informers, Selection};
+use futures::future::BoxFuture;
 use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
@@ -65,7 +66,16 @@ struct Sync {
 /// Runs the service proxy until the shutdown. The table stays, so that Services continue to work.
 ///
 /// Must be called on a thread in the network namespace to be changed.
-pub async fn run(
+pub fn run(
+    config: Config,
+    informers: Informers,
+    host_ports: HostPorts,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(sync_until_shutdown(config, informers, host_ports, shutdown))
+}
+
+async fn sync_until_shutdown(
     config: Config,
     informers: Informers,
     host_ports: HostPorts,

@@ -69,7 +69,11 @@ impl Components {
 
 /// Starts a member that listens for its peers on the configured address. Returns as soon as the
 /// member runs, before it has found a leader.
-pub async fn start(config: Config, shutdown: Shutdown) -> Result<Handle, Error> {
+pub fn start(config: Config, shutdown: Shutdown) -> BoxFuture<'static, Result<Handle, Error>> {
+    Box::pin(listen_and_start(config, shutdown))
+}
+
+async fn listen_and_start(config: Config, shutdown: Shutdown) -> Result<Handle, Error> {
     match consensus::listen(&config.listen_peer).await? {
         Listener::Tcp(listener) => start_on(listener, config, shutdown).await,
         Listener::Unix(listener) => start_on(listener, config, shutdown).await,

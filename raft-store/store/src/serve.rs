@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Instant};
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use http::{Method, Request, Response, header::CONTENT_TYPE};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -67,11 +67,19 @@ pub async fn serve(serving: Serving, handle: Handle, shutdown: Shutdown) -> Resu
 }
 
 /// Binds all addresses; the returned future serves clients on them until shutdown.
-pub async fn bind(
+pub fn bind(
     serving: Serving,
     handle: Handle,
     shutdown: Shutdown,
-) -> Result<impl Future<Output = ()> + Send + 'static, Error> {
+) -> BoxFuture<'static, Result<BoxFuture<'static, ()>, Error>> {
+    Box::pin(bind_all(serving, handle, shutdown))
+}
+
+async fn bind_all(
+    serving: Serving,
+    handle: Handle,
+    shutdown: Shutdown,
+) -> Result<BoxFuture<'static, ()>, Error> {
     let tls = load(serving.tls, &serving.limits)?;
     let routes = grpc::routes(&handle)?;
     let mut running = Vec::with_capacity(serving.listen.len());
@@ -92,7 +100,7 @@ pub async fn bind(
             Listener::Unix(listener) => endpoint.run(listener, security, shutdown).boxed(),
         });
     }
-    Ok(futures::future::join_all(running).map(drop))
+    Ok(futures::future::join_all(running).map(drop).boxed())
 }
 
 /// Serves clients on bound listeners until shutdown.

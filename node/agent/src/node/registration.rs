@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeSpec, NodeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use runtime::Runtime;
+use runtime::Version;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(crate) async fn register(
     config: &Config,
     client: &Client,
-    runtime: &dyn Runtime,
+    runtime: &Version,
     shutdown: &Shutdown,
 ) -> Result<Ipv4Net> {
     let registration = async {
@@ -43,7 +43,7 @@ pub(crate) async fn register(
 pub(crate) async fn register_again(
     config: &Config,
     client: &Client,
-    runtime: &dyn Runtime,
+    runtime: &Version,
     pod_cidr: Ipv4Net,
 ) -> Result<()> {
     tracing::info!(node = config.name, "node object is gone, registering again");
@@ -67,7 +67,7 @@ fn pod_cidr(node: &Node) -> Result<Option<Ipv4Net>> {
 async fn register_with_retry(
     config: &Config,
     client: &Client,
-    runtime: &dyn Runtime,
+    runtime: &Version,
     pod_cidr: Option<Ipv4Net>,
 ) -> Result<Node> {
     let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
@@ -87,7 +87,7 @@ async fn register_with_retry(
 async fn create_or_update(
     config: &Config,
     client: &Client,
-    runtime: &dyn Runtime,
+    runtime: &Version,
     pod_cidr: Option<Ipv4Net>,
 ) -> Result<Node> {
     if let Some(node) = client.find::<Node>("", &config.name).await? {
@@ -99,9 +99,8 @@ async fn create_or_update(
         let patch = Patch::Strategic(json!({"metadata": {"labels": labels}}));
         return Ok(client.patch("", &config.name, patch).await?);
     }
-    let version = runtime.version().await?;
     let capacity = object::capacity(config, machine::resources(&config.data_dir));
-    let system_info = machine::system_info(&config.version, &version);
+    let system_info = machine::system_info(&config.version, runtime);
     let not_ready = Some("the node's agent is starting");
     let now = Time(Timestamp::now());
     let status = NodeStatus {

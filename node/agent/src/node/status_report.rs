@@ -80,9 +80,9 @@ impl StatusReporter {
 
     /// Registers the node after its object was deleted; returns whether that has succeeded.
     async fn register_again(&self) -> bool {
-        let (config, client) = (&self.ctx.config, &self.ctx.client);
+        let Ctx { config, client, runtime_version, .. } = &*self.ctx;
         let registered =
-            registration::register_again(config, client, &*self.ctx.runtime, self.pod_cidr).await;
+            registration::register_again(config, client, runtime_version, self.pod_cidr).await;
         if let Err(error) = &registered {
             tracing::warn!(node = config.name, error = error.text(), "node not registered again");
         }

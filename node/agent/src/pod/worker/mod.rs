@@ -337,7 +337,7 @@ impl Worker {
     fn status(&self) -> PodStatus {
         let host = HostInfo {
             ips: vec![self.ctx.config.node_ip.to_string()],
-            runtime_name: self.ctx.runtime_name.clone(),
+            runtime_name: self.ctx.runtime_version.name.clone(),
         };
         status::status(self.view(), &host)
     }
