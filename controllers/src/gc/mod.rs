@@ -88,7 +88,8 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let queue = Queue::<Item>::default();
     let graph = Arc::new(Graph::new(ctx.informers.clone()));
     let definitions = Arc::new(Notify::new());
-    crate::node::notify_on_change::<CustomResourceDefinition>(&ctx, &shutdown, &definitions);
+    let waker = definitions.clone();
+    ctx.cache::<CustomResourceDefinition>().on_event_until(&shutdown, move |_| waker.notify_one());
     watch_resources(&ctx, &graph, &queue, &shutdown);
     let mut workers = JoinSet::new();
     for _ in 0..WORKERS {

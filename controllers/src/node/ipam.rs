@@ -14,6 +14,8 @@ use crate::{
     controller::{Controller, Mode},
     ctx::{Ctx, Key},
     error::{Context, Error},
+    parallel,
+    pause::then_pause,
     watch::Watch,
 };
 use client::{Change, Patch};
@@ -198,33 +200,46 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let mut allocator =
         CidrAllocator::new(range, ctx.config.node_cidr_mask, &ctx.cache::<Node>().list());
     loop {
-        let nodes = ctx.cache::<Node>().list();
-        let mut failed = false;
-        for (node, cidr) in allocator.plan(&nodes) {
-            let name = name(&node);
-            let Some(cidr) = cidr else {
-                let note = format!("Node {name} status is now: CIDRNotAvailable");
-                ctx.normal(&*node, "CIDRNotAvailable", &note);
-                continue;
-            };
-            match assign(&ctx, name, cidr).await {
-                Ok(()) => allocator.record(&node, cidr),
-                Err(error) => {
-                    let error = stdx::chain(&error);
-                    tracing::warn!(node = name, error, "Pod CIDR not assigned");
-                    failed = true;
-                }
-            }
-        }
-        for (node, status, note) in network_changes(&nodes) {
-            failed |= !write_network_condition(&ctx, &node, status, &note).await;
-        }
+        let pass = then_pause(Box::pin(update(&ctx, &mut allocator)));
+        let Some(is_done) = shutdown.guard(pass).await else { return Ok(()) };
         tokio::select! {
             () = shutdown.triggered() => return Ok(()),
             () = notify.notified() => {}
-            () = tokio::time::sleep(RETRY_INTERVAL), if failed => {}
+            () = tokio::time::sleep(RETRY_INTERVAL), if !is_done => {}
         }
     }
+}
+
+/// Assigns missing Pod CIDRs and reports conflicts; returns false if a request has to be repeated.
+async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
+    let nodes = ctx.cache::<Node>().list();
+    let mut planned = Vec::new();
+    for (node, cidr) in allocator.plan(&nodes) {
+        match cidr {
+            Some(cidr) => planned.push((node, cidr)),
+            None => {
+                let note = format!("Node {} status is now: CIDRNotAvailable", name(&node));
+                ctx.normal(&*node, "CIDRNotAvailable", &note);
+            }
+        }
+    }
+    let changes = network_changes(&nodes);
+    let assigned = parallel::all(planned.iter().map(|(node, cidr)| assign(ctx, name(node), *cidr)));
+    let mut is_done = true;
+    for ((node, cidr), result) in planned.iter().zip(assigned.await) {
+        match result {
+            Ok(()) => allocator.record(node, *cidr),
+            Err(error) => {
+                let error = stdx::chain(&error);
+                tracing::warn!(node = name(node), error, "Pod CIDR not assigned");
+                is_done = false;
+            }
+        }
+    }
+    for (node, status, note) in changes {
+        is_done &= write_network_condition(ctx, &node, status, &note).await;
+    }
+    is_done
 }
 
 async fn assign(ctx: &Ctx, node: &str, cidr: IpNet) -> Result<(), Error> {

@@ -8,11 +8,8 @@ pub(crate) mod taints;
 pub(crate) mod ttl;
 
 use crate::ctx::Ctx;
-use client::Kind;
 use k8s_openapi::api::core::v1::Node;
-use std::{sync::Arc, time::Duration};
-use stdx::Shutdown;
-use tokio::sync::Notify;
+use std::time::Duration;
 
 pub(crate) fn name(node: &Node) -> &str {
     node.metadata.name.as_deref().unwrap_or_default()
@@ -23,12 +20,6 @@ pub(crate) fn ready(node: &Node) -> &str {
     let status = node.status.as_ref();
     let mut all = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
     all.find(|one| one.type_ == "Ready").map_or("", |one| one.status.as_str())
-}
-
-/// Notifies at every change of an object of this kind.
-pub(crate) fn notify_on_change<K: Kind>(ctx: &Ctx, shutdown: &Shutdown, notify: &Arc<Notify>) {
-    let notify = notify.clone();
-    ctx.cache::<K>().on_event_until(shutdown, move |_| notify.notify_one());
 }
 
 /// Waits until the cache contains a written node, but at most one second: writes are conditional,

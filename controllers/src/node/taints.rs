@@ -39,7 +39,7 @@ pub(crate) fn has(node: &Node, key: &str, effect: &str) -> bool {
 }
 
 /// Keys of the NoSchedule taints for a node's conditions.
-fn no_schedule(node: &Node) -> Vec<&'static str> {
+pub(crate) fn no_schedule(node: &Node) -> Vec<&'static str> {
     let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref());
     let mut wanted: Vec<&str> = conditions
         .unwrap_or_default()

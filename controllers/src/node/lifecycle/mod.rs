@@ -26,10 +26,12 @@ use crate::{
     controller::{Controller, Mode},
     ctx::Ctx,
     error::{Context, Error},
-    parallel, pods,
+    parallel,
+    pause::then_pause,
+    pods,
     watch::Watch,
 };
-use client::{DeleteOptions, ListOptions, Patch};
+use client::{Change, DeleteOptions, ListOptions, Patch};
 use health::{Health, Heartbeat};
 use k8s_openapi::api::{
     coordination::v1::Lease,
@@ -78,7 +80,12 @@ struct Monitor {
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let times = ctx.config.profile.times();
     let notify = Arc::new(Notify::new());
-    super::notify_on_change::<Node>(&ctx, &shutdown, &notify);
+    let waker = notify.clone();
+    ctx.cache::<Node>().on_event_until(&shutdown, move |change| {
+        if affects_taints(&change) {
+            waker.notify_one();
+        }
+    });
     let mut monitor = Monitor {
         health: Health::new(
             times.node_monitor_grace_period,
@@ -102,10 +109,19 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
             }
             () = notify.notified() => {
                 tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
-                monitor.update_taints(&ctx).await;
+                shutdown.guard(then_pause(Box::pin(monitor.update_taints(&ctx)))).await;
             }
         }
     }
+}
+
+/// Whether a change of a node matters for taints and deprecated labels. Most are reports of an unchanged status.
+fn affects_taints(change: &Change<Node>) -> bool {
+    let Change::Updated { old, new } = change else { return true };
+    old.metadata.labels != new.metadata.labels
+        || taints::of(old) != taints::of(new)
+        || ready(old) != ready(new)
+        || taints::no_schedule(old) != taints::no_schedule(new)
 }
 
 impl Monitor {
@@ -353,5 +369,35 @@ async fn force_delete(ctx: &Ctx, pod: &Pod) {
             tracing::warn!(namespace, pod = name, error = stdx::chain(&error), "Pod not deleted");
         }
         _ => tracing::info!(namespace, pod = name, "Pod deleted from unreachable node"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node;
+
+    #[test]
+    fn only_changes_that_matter_for_taints_start_an_update() {
+        let status = |kind: &str, status: &str, beat: &str| {
+            let beat = format!("2026-01-02T03:04:{beat}Z");
+            json!({"status": {"conditions": [{"type": kind, "status": status, "lastHeartbeatTime": beat}]}})
+        };
+        let taint = json!({"key": "a", "effect": "NoSchedule"});
+        for (old, new, expected) in [
+            (status("Ready", "True", "00"), status("Ready", "True", "10"), false),
+            (json!({}), json!({"spec": {"podCIDR": "10.0.0.0/24"}}), false),
+            (status("Ready", "True", "00"), status("Ready", "False", "00"), true),
+            (status("DiskPressure", "False", "00"), status("DiskPressure", "True", "00"), true),
+            (json!({}), json!({"spec": {"unschedulable": true}}), true),
+            (json!({"spec": {"taints": [taint]}}), json!({}), true),
+            (json!({}), json!({"metadata": {"labels": {"kubernetes.io/os": "linux"}}}), true),
+        ] {
+            let change = Change::Updated {
+                old: Arc::new(node("a", old.clone())),
+                new: Arc::new(node("a", new.clone())),
+            };
+            assert_eq!(affects_taints(&change), expected, "{old} to {new}");
+        }
     }
 }
