@@ -219,6 +219,17 @@ impl<K: Kind> Informer<K> {
 
     /// Objects of a namespace that a selector matches, in no order. The first call adds an index of labels.
     pub fn select(&self, namespace: &str, selector: &Selector) -> Vec<Arc<K>> {
+        let mut found = self.candidates(namespace, selector.exact_labels());
+        found.retain(|object| selector.matches(object.metadata().labels.as_ref()));
+        found
+    }
+
+    /// Objects of a namespace that have the rarest of these labels; all objects if there are no labels.
+    pub fn candidates<'a>(
+        &self,
+        namespace: &str,
+        labels: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Vec<Arc<K>> {
         self.index(BY_LABEL, |object| {
             let meta = object.metadata();
             let namespace = meta.namespace.as_deref().unwrap_or_default();
@@ -228,13 +239,11 @@ impl<K: Kind> Informer<K> {
                 .map(|(key, value)| label_key(namespace, key, value))
                 .collect()
         });
-        let keys = selector.exact_labels().map(|(key, value)| label_key(namespace, key, value));
-        let mut found = match keys.min_by_key(|key| self.cache.count_by_index(BY_LABEL, key)) {
+        let keys = labels.map(|(key, value)| label_key(namespace, key, value));
+        match keys.min_by_key(|key| self.cache.count_by_index(BY_LABEL, key)) {
             Some(key) => self.by_index(BY_LABEL, &key),
             None => self.list_ns(namespace),
-        };
-        found.retain(|object| selector.matches(object.metadata().labels.as_ref()));
-        found
+        }
     }
 
     /// Records an own write: the response to a create, update or patch.

@@ -1,6 +1,6 @@
 //! Label and field selectors, applied to stored objects.
 
-use api::selector::{Fields, Labels, Operator};
+use api::selector::{Fields, Labels};
 use api::status::Status;
 use memchr::memmem::Finder;
 use serde_json::{Map, Value, json};
@@ -143,23 +143,11 @@ impl Predicate {
     }
 }
 
-/// Labels that a selector requires to have one value, with that value.
-fn exact_labels(labels: Option<&Labels>) -> impl Iterator<Item = (&str, &str)> {
-    labels.into_iter().flat_map(Labels::requirements).filter_map(|requirement| {
-        let is_exact = matches!(
-            requirement.operator,
-            Operator::Equals | Operator::DoubleEquals | Operator::In
-        );
-        let [value] = &requirement.values[..] else { return None };
-        is_exact.then_some((requirement.key.as_str(), value.as_str()))
-    })
-}
-
 fn terms(rules: &Rules, options: &ListOptions) -> Vec<Term> {
     let field = rules
         .indexed_field
         .and_then(|path| Some((Attribute::Field(path), options.fields.as_ref()?.exact(path)?)));
-    let labels = exact_labels(options.labels.as_ref());
+    let labels = options.labels.iter().flat_map(Labels::exact);
     let labels = labels.map(|(key, value)| (Attribute::Label(key.into()), value));
     let all = field.into_iter().chain(labels).filter(|(_, value)| !value.is_empty());
     all.map(|(attribute, value)| Term { attribute, value: value.into() }).collect()
@@ -168,7 +156,7 @@ fn terms(rules: &Rules, options: &ListOptions) -> Vec<Term> {
 /// Texts of the stored JSON that all objects contain which the selectors select.
 fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static>> {
     let label = |(key, value): (&str, &str)| format!("{}:{}", Value::from(key), Value::from(value));
-    let labels = exact_labels(labels).map(label);
+    let labels = labels.into_iter().flat_map(Labels::exact).map(label);
     let fields = fields.into_iter().flat_map(Fields::exact_terms).filter_map(|(_, value)| {
         // Numbers and booleans have no quotes, empty texts and defaults may be missing, lists are joined.
         let is_text = !value.is_empty() && serde_json::from_str::<Value>(value).is_err();

@@ -322,7 +322,7 @@ impl Autoscaler {
                 return fail("InvalidSelector", "InvalidSelector", &error, &error);
             }
         };
-        let mut pods = self.ctx.cache::<Pod>().list_ns(&key.namespace);
+        let mut pods = self.ctx.cache::<Pod>().candidates(&key.namespace, parsed.exact());
         pods.retain(|pod| selects(&parsed, pod));
         let mut selectors = self.selectors.lock();
         selectors.insert(key.clone(), parsed);
