@@ -224,7 +224,7 @@ impl Election {
         let mut observed = Observed::default();
         let retry_period = self.config.retry_period;
         // Short at first, for a server that has just started and a cache that is behind.
-        let mut backoff = Backoff::new(retry_period / 20, retry_period);
+        let mut backoff = Backoff::new(retry_period / 200, retry_period);
         loop {
             let current = watch.leases.get(&self.config.namespace, &self.config.name);
             let remaining = current
