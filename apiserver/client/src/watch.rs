@@ -164,7 +164,7 @@ impl RawWatch {
     /// As [`Watch::next`].
     pub(crate) async fn next(&mut self) -> Option<Result<Event<Bytes>, Error>> {
         loop {
-            if let Some(end) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
+            if let Some(end) = memchr::memchr(b'\n', &self.buffer[self.scanned..]) {
                 let line = self.buffer.split_to(self.scanned + end);
                 self.buffer.advance(1);
                 self.scanned = 0;

@@ -3,8 +3,11 @@
 use super::{Change, revision_of};
 use crate::{Kind, List};
 use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use std::{
     any::Any,
+    borrow::Cow,
     collections::{HashMap, HashSet},
     sync::{
         Arc,
@@ -278,7 +281,7 @@ impl<K: Kind> Cache<K> {
 
 impl<K: Kind> Fill for Cache<K> {
     fn read(&self, json: &[u8]) -> serde_json::Result<Object> {
-        Ok(compact(K::from_json(json)?))
+        Ok(compact(K::from_json(&without_managed_fields(json))?))
     }
 
     fn read_list(&self, json: &[u8]) -> serde_json::Result<(Vec<Object>, String)> {
@@ -388,6 +391,24 @@ impl<K: Kind> Cache<K> {
     }
 }
 
+/// Replaces an object's `managedFields` by null: skipping them is much faster than decoding them.
+fn without_managed_fields(json: &[u8]) -> Cow<'_, [u8]> {
+    #[derive(Deserialize)]
+    struct Object<'a> {
+        #[serde(borrow)]
+        metadata: Metadata<'a>,
+    }
+    #[derive(Deserialize)]
+    struct Metadata<'a> {
+        #[serde(borrow, rename = "managedFields")]
+        managed_fields: &'a RawValue,
+    }
+    let Ok(Object { metadata }) = serde_json::from_slice(json) else { return json.into() };
+    let fields = metadata.managed_fields.get();
+    let start = fields.as_ptr().addr() - json.as_ptr().addr();
+    [&json[..start], b"null", &json[start + fields.len()..]].concat().into()
+}
+
 fn compact<K: Kind>(mut object: K) -> Arc<K> {
     object.metadata_mut().managed_fields = None;
     // Decoding leaves room for four elements in each list, such as a Pod's containers. A clone has no spare room.
@@ -410,4 +431,19 @@ fn change<K>(old: Option<Arc<K>>, new: Arc<K>) -> Change<K> {
 fn same_state<K: Kind>(one: &K, other: &K) -> bool {
     let (one, other) = (one.metadata(), other.metadata());
     one.uid == other.uid && one.resource_version == other.resource_version
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_objects_own_managed_fields_are_skipped() {
+        let nested = r#""spec": {"metadata": {"managedFields": [{}]}}"#;
+        let object = |own: &str| format!(r#"{{{nested}, "metadata": {{{own}"name": "a"}}}}"#);
+        let (with, without) = (object(r#""managedFields": [{"a": "]"}], "#), object(""));
+        let skipped = object(r#""managedFields": null, "#);
+        assert_eq!(without_managed_fields(with.as_bytes()), skipped.as_bytes());
+        assert_eq!(without_managed_fields(without.as_bytes()), without.as_bytes());
+    }
 }
