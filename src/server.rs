@@ -18,6 +18,8 @@ use crate::store::StoreFlags;
 const DATA_DIR: &str = "/var/lib/trireme";
 /// Interval of store compactions, and the history that they keep; kube-apiserver's default.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
+/// Memory for recent events. The API server has no watch cache: all its watches resume from these, or from disk.
+const RING_BYTES: usize = 32 << 20;
 /// Components selectable with `--components`.
 const COMPONENTS: [&str; 4] = ["store", "apiserver", "controllers", "scheduler"];
 
@@ -187,6 +189,7 @@ impl Replica {
 fn store_config(flags: &StoreFlags, compaction_interval: Duration) -> Result<store::Config> {
     let mut config = flags.config(DATA_DIR.into())?;
     config.auto_disarm = true;
+    config.ring_bytes = RING_BYTES;
     if flags.auto_compaction_retention.is_none() && !compaction_interval.is_zero() {
         config.auto_compaction = store::AutoCompaction::Periodic(compaction_interval);
     }

@@ -16,7 +16,7 @@ const DEFAULT_QUOTA_BYTES: i64 = 2 << 30;
 /// Default interval of progress notifications on idle watches.
 const DEFAULT_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 /// Default memory for recent events, from which watches catch up.
-const DEFAULT_RING_BYTES: usize = 32 << 20;
+const DEFAULT_RING_BYTES: usize = 8 << 20;
 /// Default memory for cached values.
 const DEFAULT_CACHE_BYTES: usize = 64 << 20;
 /// Default memory budget of large reads.

@@ -266,10 +266,10 @@ impl<'a> Writer<'a> {
         let mut values = self.state.value_cache.lock();
         for event in self.finished.iter().flat_map(|batch| &batch.events) {
             if !event.deleted {
-                values.insert(event.kv.key.clone(), event.kv.mod_revision, event.bytes());
+                let (key, revision) = (event.kv.key.clone(), event.kv.mod_revision);
+                values.insert(&self.state.index, key, revision, event.bytes());
             }
         }
-        values.evict(&self.state.index);
         Ok(self.finished)
     }
 }

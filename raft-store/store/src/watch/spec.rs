@@ -35,6 +35,9 @@ pub enum WatchBatch {
     Compacted(i64),
 }
 
+/// Memory of an event besides its key and value: its batch, the message, and their allocations.
+const EVENT_OVERHEAD_BYTES: usize = 256;
+
 /// One change of one key. Clones share the values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WatchEvent {
@@ -48,6 +51,6 @@ pub struct WatchEvent {
 impl WatchEvent {
     /// Approximate memory in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        64 + self.kv.key.len() + self.kv.value.len()
+        EVENT_OVERHEAD_BYTES + self.kv.key.len() + self.kv.value.len()
     }
 }
