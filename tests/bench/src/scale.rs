@@ -10,7 +10,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use harness::{Cluster, Options, until};
 use http::Method;
 use k8s_openapi::api::{
-    apps::v1::Deployment,
+    apps::v1::{DaemonSet, Deployment},
     core::v1::{Namespace, Pod, ServiceAccount},
 };
 use serde_json::{Value, json};
@@ -89,6 +89,7 @@ pub(crate) async fn run() -> Result<()> {
     let replicas = nodes * REPLICAS;
     bench.phase(&format!("a Deployment gets {replicas} Pods"), deploy(client, replicas)).await?;
     bench.phase("it is rolled out with another image", roll_out(client, replicas)).await?;
+    bench.phase("a DaemonSet gets a Pod on each node", run_daemons(client, nodes)).await?;
     zone.abort();
     let name = format!("a zone is lost, {} Pods are not ready", lost.len() * PODS);
     bench.phase(&name, until_not_ready(client, &lost)).await?;
@@ -197,6 +198,23 @@ async fn until_rolled_out(client: &Client, replicas: usize) -> Result<()> {
         let status = deployment.status.unwrap_or_default();
         let counts = [status.replicas, status.updated_replicas, status.available_replicas];
         if status.observed_generation == deployment.metadata.generation && counts == [replicas; 3] {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Creates a DaemonSet, and waits until its Pods are ready.
+async fn run_daemons(client: &Client, nodes: usize) -> Result<()> {
+    let labels = json!({"app": "daemon"});
+    let set: DaemonSet = serde_json::from_value(json!({
+        "metadata": {"name": "daemon", "namespace": NAMESPACE},
+        "spec": {"selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod_spec("daemon:1")}}}))?;
+    client.create(&set).await?;
+    loop {
+        let set = client.get::<DaemonSet>(NAMESPACE, "daemon").await?;
+        if usize::try_from(set.status.unwrap_or_default().number_ready)? == nodes {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -5,8 +5,9 @@ mod lists;
 mod load;
 pub(crate) mod server;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
+use tokio::{sync::mpsc::UnboundedReceiver, task::JoinSet};
 
 use crate::store::program;
 use load::{LOADS, Load, OBJECTS};
@@ -76,7 +77,7 @@ async fn measure(server: Server) -> Result<Results> {
 async fn run_load(server: &Server, load: &'static Load) -> Result<(f64, f64)> {
     let before = server.usage()?;
     let began = Instant::now();
-    let mut clients = tokio::task::JoinSet::new();
+    let mut clients = JoinSet::new();
     for first in 0..CLIENTS {
         let client = server.client()?;
         clients.spawn(async move {
@@ -98,7 +99,7 @@ async fn run_load(server: &Server, load: &'static Load) -> Result<(f64, f64)> {
 async fn watches(server: &Server, count: usize, results: &mut Results) -> Result<()> {
     let before = server.usage()?;
     let (events, mut received) = tokio::sync::mpsc::unbounded_channel();
-    let mut readers = tokio::task::JoinSet::new();
+    let mut readers = JoinSet::new();
     // Servers limit the streams of a connection to a hundred.
     for _ in 0..count / 50 {
         let client = server.client()?;
@@ -106,9 +107,8 @@ async fn watches(server: &Server, count: usize, results: &mut Results) -> Result
             let (client, events) = (client.clone(), events.clone());
             readers.spawn(async move { load::watch(&client, &events).await });
         }
-    }
-    for _ in 0..count {
-        received.recv().await;
+        // Otherwise the figure would include the memory of thousands of simultaneous requests.
+        receive(50, &mut received, &mut readers).await?;
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
     let watching = server.usage()?;
@@ -117,14 +117,32 @@ async fn watches(server: &Server, count: usize, results: &mut Results) -> Result
     let client = server.client()?;
     for number in 0..load::EVENTS {
         load::touch(&client, number).await?;
-    }
-    for _ in 0..load::EVENTS * count {
-        received.recv().await;
+        // kube-apiserver ends watches that fall behind.
+        receive(count, &mut received, &mut readers).await?;
     }
     let used = server.usage()?.processor_micros - watching.processor_micros;
     let each = used as f64 / (load::EVENTS * count) as f64;
     results.add(&format!("an event for one of {count} watches, processor time"), each, "µs");
     readers.shutdown().await;
+    Ok(())
+}
+
+/// Waits for a number of events; fails if a watch ends.
+async fn receive(
+    count: usize,
+    events: &mut UnboundedReceiver<()>,
+    readers: &mut JoinSet<Result<()>>,
+) -> Result<()> {
+    for _ in 0..count {
+        tokio::select! {
+            biased;
+            _ = events.recv() => {}
+            Some(ended) = readers.join_next() => {
+                ended??;
+                bail!("the server has ended a watch");
+            }
+        }
+    }
     Ok(())
 }
 
