@@ -11,28 +11,23 @@ use tokio::time::Instant;
 const EXPENSIVE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
+/// The pause that follows a computation of this length.
+pub(crate) fn pause_after(took: Duration) -> Duration {
+    if took < EXPENSIVE { Duration::ZERO } else { (9 * took).min(MAX_PAUSE) }
+}
+
 /// Runs a pass, and returns with its result how long to pause before the next one.
 ///
-/// Only the computation before the first wait is measured, which leaves out the API server's work on the writes.
+/// Only the time before the first wait is measured. That leaves out most of the API server's work on the writes.
 pub(crate) async fn with_pause<F: Future>(pass: F) -> (F::Output, Duration) {
     let mut pass = pin!(pass);
     let began = Instant::now();
     let first = futures::poll!(&mut pass);
-    let took = began.elapsed();
-    let pause = if took < EXPENSIVE { Duration::ZERO } else { (9 * took).min(MAX_PAUSE) };
+    let pause = pause_after(began.elapsed());
     match first {
         Poll::Ready(result) => (result, pause),
         Poll::Pending => (pass.await, pause),
     }
-}
-
-/// Runs a pass of a loop, and pauses after it if it was expensive.
-pub(crate) async fn then_pause<F: Future>(pass: F) -> F::Output {
-    let (result, pause) = with_pause(pass).await;
-    if !pause.is_zero() {
-        tokio::time::sleep(pause).await;
-    }
-    result
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::{
     ctx::{Ctx, Key},
     error::{Context, Error},
     parallel,
-    pause::then_pause,
+    pause::pause_after,
     watch::Watch,
 };
 use client::{Change, Patch};
@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 use stdx::Shutdown;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 /// Delay before failed requests are repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -200,7 +200,7 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let mut allocator =
         CidrAllocator::new(range, ctx.config.node_cidr_mask, &ctx.cache::<Node>().list());
     loop {
-        let pass = then_pause(Box::pin(update(&ctx, &mut allocator)));
+        let pass = Box::pin(update(&ctx, &mut allocator));
         let Some(is_done) = shutdown.guard(pass).await else { return Ok(()) };
         tokio::select! {
             () = shutdown.triggered() => return Ok(()),
@@ -212,6 +212,7 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
 
 /// Assigns missing Pod CIDRs and reports conflicts; returns false if a request has to be repeated.
 async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
+    let began = Instant::now();
     let nodes = ctx.cache::<Node>().list();
     let mut planned = Vec::new();
     for (node, cidr) in allocator.plan(&nodes) {
@@ -224,6 +225,7 @@ async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
         }
     }
     let changes = network_changes(&nodes);
+    let pause = pause_after(began.elapsed());
     let assigned = parallel::all(planned.iter().map(|(node, cidr)| assign(ctx, name(node), *cidr)));
     let mut is_done = true;
     for ((node, cidr), result) in planned.iter().zip(assigned.await) {
@@ -239,6 +241,7 @@ async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
     for (node, status, note) in changes {
         is_done &= write_network_condition(ctx, &node, status, &note).await;
     }
+    tokio::time::sleep(pause).await;
     is_done
 }
 

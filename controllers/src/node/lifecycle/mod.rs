@@ -27,7 +27,7 @@ use crate::{
     ctx::Ctx,
     error::{Context, Error},
     parallel,
-    pause::then_pause,
+    pause::pause_after,
     pods,
     watch::Watch,
 };
@@ -75,12 +75,16 @@ struct Monitor {
     registered: HashSet<String>,
     zones: Zones,
     leases: Leases,
+    /// Notified when taints may be out of date.
+    outdated: Arc<Notify>,
+    /// End of the [pause](crate::pause) after the last update of taints. Checks of heartbeats don't wait for it.
+    paused_until: Instant,
 }
 
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let times = ctx.config.profile.times();
-    let notify = Arc::new(Notify::new());
-    let waker = notify.clone();
+    let outdated = Arc::new(Notify::new());
+    let waker = outdated.clone();
     ctx.cache::<Node>().on_event_until(&shutdown, move |change| {
         if affects_taints(&change) {
             waker.notify_one();
@@ -95,6 +99,8 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
         registered: HashSet::new(),
         zones: Zones::new(ctx.config.eviction, times.node_eviction_rate, times.default_toleration),
         leases: Leases::default(),
+        outdated,
+        paused_until: Instant::now(),
     };
     let mut tick = tokio::time::interval(times.node_monitor_period);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -107,9 +113,9 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
                     return Ok(());
                 }
             }
-            () = notify.notified() => {
+            () = monitor.until_outdated() => {
                 tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
-                shutdown.guard(then_pause(Box::pin(monitor.update_taints(&ctx)))).await;
+                monitor.update_taints(&ctx).await;
             }
         }
     }
@@ -125,6 +131,12 @@ fn affects_taints(change: &Change<Node>) -> bool {
 }
 
 impl Monitor {
+    /// Waits until taints may be out of date and the pause is over. Cancel safe.
+    async fn until_outdated(&self) {
+        tokio::time::sleep(self.paused_until.saturating_duration_since(Instant::now())).await;
+        self.outdated.notified().await;
+    }
+
     async fn check_nodes(&mut self, ctx: &Ctx, period: Duration) {
         let started = Instant::now();
         let timeout = period.max(Duration::from_millis(500));
@@ -230,8 +242,8 @@ impl Monitor {
 
     /// Updates the taints and deprecated labels of all nodes.
     async fn update_taints(&mut self, ctx: &Ctx) {
-        let nodes = ctx.cache::<Node>().list();
         let now = Instant::now();
+        let nodes = ctx.cache::<Node>().list();
         if self.zones.update(&nodes, ctx.now()) {
             self.health.restart(now);
         }
@@ -240,16 +252,20 @@ impl Monitor {
             let eviction = self.zones.eviction(node, now);
             changes.extend(patch(ctx, node, eviction).map(|body| (name(node).to_owned(), body)));
         }
-        parallel::all(changes.into_iter().map(|(name, body)| write(ctx, name, body))).await;
+        self.paused_until = Instant::now() + pause_after(now.elapsed());
+        let outdated = &*self.outdated;
+        parallel::all(changes.into_iter().map(|(name, body)| write(ctx, name, body, outdated)))
+            .await;
     }
 }
 
-async fn write(ctx: &Ctx, name: String, body: serde_json::Value) {
+async fn write(ctx: &Ctx, name: String, body: serde_json::Value, outdated: &Notify) {
     let written = ctx.client.patch::<Node>("", &name, Patch::Merge(body)).await;
     match written.ignore_not_found("update a node's taints") {
         Ok(Some(written)) => await_cached(ctx, &written).await,
         Ok(None) => {}
-        Err(error) if error.is_expected() => {}
+        // The conflicting change may be one that doesn't start an update.
+        Err(error) if error.is_expected() => outdated.notify_one(),
         Err(error) => {
             tracing::warn!(node = name, error = stdx::chain(&error), "taints not updated");
         }
