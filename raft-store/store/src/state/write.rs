@@ -265,11 +265,9 @@ impl<'a> Writer<'a> {
         self.state.compacted.raise(self.compacted);
         let mut values = self.state.value_cache.lock();
         for event in self.finished.iter().flat_map(|batch| &batch.events) {
-            if !event.deleted {
-                let (key, revision) = (event.kv.key.clone(), event.kv.mod_revision);
-                values.insert(&self.state.index, key, revision, event.bytes());
-            }
+            values.record(event);
         }
+        values.evict(&self.state.index);
         Ok(self.finished)
     }
 }
