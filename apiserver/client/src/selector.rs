@@ -1,5 +1,6 @@
 //! Label selectors and node selectors, compiled once and matched many times.
 
+use api::selector::{Operator, Requirement};
 use k8s_openapi::{
     api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm},
     apimachinery::pkg::apis::meta::v1::LabelSelector,
@@ -9,55 +10,29 @@ use std::collections::BTreeMap;
 /// Labels of an object.
 pub type Labels = BTreeMap<String, String>;
 
-/// Condition on the value of a label or field.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Condition {
-    In(Vec<String>),
-    /// Also holds without the label.
-    NotIn(Vec<String>),
-    Exists,
-    DoesNotExist,
-    /// The value is an integer above this one.
-    Gt(i64),
-    /// The value is an integer below this one.
-    Lt(i64),
-    /// Never holds: the operator is unknown, or its value is no integer.
-    Invalid,
+/// Converts an expression of a selector. One with an unknown operator never holds.
+fn requirement(key: &str, operator: &str, values: Option<&Vec<String>>) -> Requirement {
+    let operator = match operator {
+        "In" => Operator::In,
+        "NotIn" => Operator::NotIn,
+        "Exists" => Operator::Exists,
+        "DoesNotExist" => Operator::DoesNotExist,
+        "Gt" => Operator::Greater,
+        "Lt" => Operator::Less,
+        _ => return one_of(key, Vec::new()),
+    };
+    Requirement { operator, ..one_of(key, values.cloned().unwrap_or_default()) }
 }
 
-impl Condition {
-    fn new(operator: &str, values: Vec<String>) -> Self {
-        let integer = || values.first().and_then(|value| value.parse().ok());
-        match operator {
-            "In" => Self::In(values),
-            "NotIn" => Self::NotIn(values),
-            "Exists" => Self::Exists,
-            "DoesNotExist" => Self::DoesNotExist,
-            "Gt" => integer().map_or(Self::Invalid, Self::Gt),
-            "Lt" => integer().map_or(Self::Invalid, Self::Lt),
-            _ => Self::Invalid,
-        }
-    }
-
-    /// Whether a value meets the condition; `None` is a missing label.
-    fn holds(&self, value: Option<&str>) -> bool {
-        let integer = || value.and_then(|value| value.parse::<i64>().ok());
-        match self {
-            Self::In(values) => value.is_some_and(|value| values.iter().any(|one| one == value)),
-            Self::NotIn(values) => value.is_none_or(|value| values.iter().all(|one| one != value)),
-            Self::Exists => value.is_some(),
-            Self::DoesNotExist => value.is_none(),
-            Self::Gt(bound) => integer().is_some_and(|value| value > *bound),
-            Self::Lt(bound) => integer().is_some_and(|value| value < *bound),
-            Self::Invalid => false,
-        }
-    }
+fn one_of(key: &str, mut values: Vec<String>) -> Requirement {
+    values.sort();
+    Requirement { key: key.to_owned(), operator: Operator::In, values }
 }
 
 /// A compiled label selector. All conditions must hold; without any it matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Selector {
-    conditions: Vec<(String, Condition)>,
+    conditions: Vec<Requirement>,
     matches_nothing: bool,
 }
 
@@ -71,16 +46,14 @@ impl Selector {
         let Some(selector) = selector else { return Self::nothing() };
         let mut all = Self::from_map(selector.match_labels.iter().flatten());
         for one in selector.match_expressions.iter().flatten() {
-            let values = one.values.clone().unwrap_or_default();
-            all.conditions.push((one.key.clone(), Condition::new(&one.operator, values)));
+            all.conditions.push(requirement(&one.key, &one.operator, one.values.as_ref()));
         }
         all
     }
 
     /// Matches objects that have all these labels, as the selector of a Service does.
     pub fn from_map<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Self {
-        let condition =
-            |(key, value): (&String, &String)| (key.clone(), Condition::In(vec![value.clone()]));
+        let condition = |(key, value): (&String, &String)| one_of(key, vec![value.clone()]);
         Self { conditions: labels.into_iter().map(condition).collect(), matches_nothing: false }
     }
 
@@ -92,10 +65,7 @@ impl Selector {
 
     /// Labels that must have exactly one value, with that value.
     pub fn exact_labels(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.conditions.iter().filter_map(|(key, condition)| match condition {
-            Condition::In(values) if values.len() == 1 => Some((key.as_str(), values[0].as_str())),
-            _ => None,
-        })
+        self.conditions.iter().filter_map(Requirement::exact)
     }
 
     pub fn is_everything(&self) -> bool {
@@ -104,8 +74,8 @@ impl Selector {
 
     pub fn matches(&self, labels: Option<&Labels>) -> bool {
         !self.matches_nothing
-            && self.conditions.iter().all(|(key, condition)| {
-                condition.holds(labels.and_then(|labels| labels.get(key)).map(String::as_str))
+            && self.conditions.iter().all(|one| {
+                one.matches(labels.and_then(|labels| labels.get(&one.key)).map(String::as_str))
             })
     }
 }
@@ -116,22 +86,28 @@ impl Selector {
 pub struct NodeTerm {
     labels: Selector,
     /// Conditions on `metadata.name`.
-    names: Vec<Condition>,
+    names: Vec<Requirement>,
 }
 
 impl NodeTerm {
     /// Compiles a term. A term without any requirement matches no node.
     pub fn compile(term: &NodeSelectorTerm) -> Self {
         let condition = |one: &NodeSelectorRequirement| {
-            Condition::new(&one.operator, one.values.clone().unwrap_or_default())
+            requirement(&one.key, &one.operator, one.values.as_ref())
         };
         let expressions = term.match_expressions.iter().flatten();
-        let conditions: Vec<_> = expressions.map(|one| (one.key.clone(), condition(one))).collect();
+        let conditions: Vec<_> = expressions.map(condition).collect();
         let names: Vec<_> = term
             .match_fields
             .iter()
             .flatten()
-            .map(|one| if one.key == "metadata.name" { condition(one) } else { Condition::Invalid })
+            .map(|one| {
+                if one.key == "metadata.name" {
+                    condition(one)
+                } else {
+                    one_of(&one.key, Vec::new())
+                }
+            })
             .collect();
         let matches_nothing = conditions.is_empty() && names.is_empty();
         Self { labels: Selector { conditions, matches_nothing }, names }
@@ -140,15 +116,15 @@ impl NodeTerm {
     pub fn matches(&self, node: &Node) -> bool {
         let name = node.metadata.name.as_deref();
         self.labels.matches(node.metadata.labels.as_ref())
-            && self.names.iter().all(|condition| condition.holds(name))
+            && self.names.iter().all(|condition| condition.matches(name))
     }
 
     /// Names of the only nodes that can match, if the term names nodes.
     pub fn node_names(&self) -> Option<Vec<&str>> {
         let mut found: Option<Vec<&str>> = None;
         for condition in &self.names {
-            if let Condition::In(values) = condition {
-                let values = values.iter().map(String::as_str);
+            if condition.operator == Operator::In {
+                let values = condition.values.iter().map(String::as_str);
                 found = Some(match found {
                     None => values.collect(),
                     Some(before) => values.filter(|value| before.contains(value)).collect(),

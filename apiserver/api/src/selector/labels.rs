@@ -79,14 +79,7 @@ impl Labels {
 
     /// Labels that must have exactly one value, with that value.
     pub fn exact(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.requirements.iter().filter_map(|requirement| {
-            let is_exact = matches!(
-                requirement.operator,
-                Operator::Equals | Operator::DoubleEquals | Operator::In
-            );
-            let [value] = &requirement.values[..] else { return None };
-            is_exact.then_some((requirement.key.as_str(), value.as_str()))
-        })
+        self.requirements.iter().filter_map(Requirement::exact)
     }
 
     /// Whether the selector selects everything.

@@ -6,7 +6,7 @@ use super::error::Error;
 use crate::{meta, status::FieldError};
 
 /// A requirement for a label.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Requirement {
     pub key: String,
     pub operator: Operator,
@@ -14,7 +14,7 @@ pub struct Requirement {
     pub values: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Operator {
     /// The label has one of the values.
     In,
@@ -73,7 +73,16 @@ impl Requirement {
         }
     }
 
+    /// Key and value, if the label must have exactly one value.
+    pub fn exact(&self) -> Option<(&str, &str)> {
+        let is_exact =
+            matches!(self.operator, Operator::Equals | Operator::DoubleEquals | Operator::In);
+        let [value] = &self.values[..] else { return None };
+        is_exact.then_some((&self.key, value))
+    }
+
     /// Whether a label with this value meets the requirement. `None` stands for a missing label.
+    #[inline]
     pub fn matches(&self, value: Option<&str>) -> bool {
         let is_listed = |value: &str| self.values.iter().any(|v| v == value);
         let number = |text: &str| text.parse::<i64>().ok();
