@@ -3,6 +3,7 @@
 mod names;
 mod time;
 
+pub(crate) use self::names::long_name_with;
 pub use self::{
     names::{
         config_map_key, dns1035_label, dns1123_label, dns1123_subdomain, env_var_name, label_key,

@@ -7,6 +7,7 @@ use std::{borrow::Cow, fmt};
 pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
+    lacks_overload: bool,
 }
 
 /// Kind of an evaluation error.
@@ -24,27 +25,37 @@ pub enum ErrorKind {
 impl Error {
     /// Creates an error of kind [`ErrorKind::Failed`].
     pub fn new(message: impl Into<Cow<'static, str>>) -> Error {
-        Error { kind: ErrorKind::Failed, message: message.into() }
+        Error { kind: ErrorKind::Failed, message: message.into(), lacks_overload: false }
     }
 
     /// Creates an error of kind [`ErrorKind::Unanswered`].
     pub fn unanswered(message: impl Into<Cow<'static, str>>) -> Error {
-        Error { kind: ErrorKind::Unanswered, message: message.into() }
+        Error { kind: ErrorKind::Unanswered, ..Error::new(message) }
     }
 
     pub(crate) fn expensive() -> Error {
         let message = "operation cancelled: actual cost limit exceeded";
-        Error { kind: ErrorKind::Expensive, message: message.into() }
+        Error { kind: ErrorKind::Expensive, ..Error::new(message) }
     }
 
     pub(crate) fn exhausted() -> Error {
         let message = "operation cancelled: the expression needs too much memory or time";
-        Error { kind: ErrorKind::Expensive, message: message.into() }
+        Error { kind: ErrorKind::Expensive, ..Error::new(message) }
     }
 
     /// No overload of a function or operator accepts the operands.
     pub fn no_overload() -> Error {
-        Error::new("no such overload")
+        Error { lacks_overload: true, ..Error::new("no such overload") }
+    }
+
+    /// As [`Self::no_overload`], with the call in the message.
+    pub(crate) fn no_overload_of(call: impl fmt::Display) -> Error {
+        Error { lacks_overload: true, ..Error::new(format!("no such overload: {call}")) }
+    }
+
+    /// Returns whether no overload accepts the operands.
+    pub fn lacks_overload(&self) -> bool {
+        self.lacks_overload
     }
 
     /// Kind of the error.

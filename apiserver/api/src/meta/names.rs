@@ -58,6 +58,12 @@ pub fn long_name(text: &str) -> Vec<String> {
     subdomain(text, "bytes")
 }
 
+/// As [`long_name`], with another message for a name that is no subdomain.
+pub(crate) fn long_name_with(text: &str, mismatch: &str) -> Vec<String> {
+    let length = (text.len() > MAX_SUBDOMAIN).then(|| too_long(MAX_SUBDOMAIN, "bytes"));
+    length.into_iter().chain((!is_subdomain(text)).then(|| mismatch.to_owned())).collect()
+}
+
 fn label(text: &str, unit: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > MAX_LABEL {

@@ -36,8 +36,7 @@ pub(crate) fn driver_name_errors(name: &str) -> Vec<String> {
     let pattern = "an RFC 1123 subdomain must consist of alphanumeric characters, '-' or '.', and must start \
          and end with an alphanumeric character (e.g. 'Example.com', regex used for validation is \
          '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
-    let messages = meta::long_name(&name.to_lowercase()).into_iter();
-    messages.map(|why| if why.contains("RFC 1123") { pattern.to_owned() } else { why }).collect()
+    meta::long_name_with(&name.to_lowercase(), pattern)
 }
 
 /// Validates the name of a driver where upstream has hand-written validation.

@@ -141,5 +141,5 @@ pub(crate) fn invoke<'a>(call: &Call, args: &[Value<'a>]) -> Result<Value<'a>, E
     }
     let types = args.iter().map(|arg| arg.type_of().runtime_name().into_owned());
     let types = types.collect::<Vec<_>>().join(", ");
-    Err(Error::new(format!("no such overload: {}({types})", call.function.name)))
+    Err(Error::no_overload_of(format_args!("{}({types})", call.function.name)))
 }

@@ -108,7 +108,7 @@ fn refused(operator: &'static str, operand: &Value<'_>, has_it: bool) -> Error {
     if has_it || receives {
         return Error::no_overload();
     }
-    Error::new(format!("no such overload: {operator}"))
+    Error::no_overload_of(operator)
 }
 
 fn is_number(value: &Value<'_>) -> bool {

@@ -88,7 +88,7 @@ fn size<'a>(call: Call<'_, 'a>) -> Result<Value<'a>, Error> {
         value @ (Value::String(_) | Value::Bytes(_) | Value::List(_) | Value::Map(_)) => {
             Ok(Value::Int(i64::try_from(value.size()).unwrap_or(i64::MAX)))
         }
-        _ => Err(Error::new("no such overload: size")),
+        _ => Err(Error::no_overload_of("size")),
     }
 }
 

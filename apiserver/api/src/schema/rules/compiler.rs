@@ -78,14 +78,8 @@ impl Program for Rule {
             Err(error) if error.kind() == ErrorKind::Expensive => {
                 Err(Failure::Limit(error.to_string()))
             }
-            Err(error) => {
-                let text = error.to_string();
-                Err(if text.starts_with("no such overload") {
-                    Failure::Overload(text)
-                } else {
-                    Failure::Other(text)
-                })
-            }
+            Err(error) if error.lacks_overload() => Err(Failure::Overload(error.to_string())),
+            Err(error) => Err(Failure::Other(error.to_string())),
         };
         Evaluation { outcome: value, cost: outcome.cost }
     }
