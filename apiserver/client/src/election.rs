@@ -31,6 +31,13 @@
 //! 4. A binding that master-1 sent before it died reaches master-3 only now. Its fence is
 //!    `kube-system/kube-scheduler;master-1_a;7`; the binding is rejected.
 //!
+//! ```text
+//! master-1   ── term 7 ──✝ ·········· binding with fence 7 ··········╮
+//! Lease      ── master-1_a ──────────┬─ no holder ─┬─ master-2_b ────┼──────▶
+//! master-3                  session ends: clears   │                 ╰─▶ 409
+//! master-2   ── candidate ─────────────────────────┴─ term 8 ───────────────▶
+//! ```
+//!
 //! If the process is outside a master, or the store is an external etcd, there is no session:
 //! in step 2 the candidate waits until the Lease's duration has passed.
 //!
