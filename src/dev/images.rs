@@ -23,7 +23,11 @@ pub(super) async fn import_demo(dir: &Dir, cluster: &Cluster) -> Result<()> {
     };
     let demo = dir.file("demo-image.tar");
     if !demo.exists() {
-        runtime::image::build_busybox(busybox, &demo).context("building the demo image")?;
+        // Beside the start of the first master.
+        let demo = demo.clone();
+        let built =
+            tokio::task::spawn_blocking(move || runtime::image::build_busybox(busybox, &demo));
+        built.await?.context("building the demo image")?;
     }
     import(dir, cluster, &[demo]).await
 }

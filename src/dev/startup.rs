@@ -1,7 +1,8 @@
 //! Starts the hosts of a dev cluster.
 //!
-//! At the first start, master-1 goes through `trireme init` and all other hosts through `trireme join` at once, with
-//! bootstrap tokens and certificate requests. Only the discovery of the authority is left out, as its file is at hand.
+//! At the first start, master-1 goes through `trireme init`, then the other masters and then the nodes through
+//! `trireme join`, with bootstrap tokens and certificate requests.
+//! Only the discovery of the authority is left out, as its file is at hand.
 //! Simulated nodes are not machines: they share a process and get their certificates directly from the authority.
 //!
 //! Later starts issue all certificates directly, so that a cluster resumes after any pause, and start all services at
@@ -115,18 +116,15 @@ impl<'a> Startup<'a> {
             urls: self.masters.iter().map(Machine::api_url).collect(),
             ca_pem: masters.ca_pem.clone(),
         };
-        let join_masters = async {
-            self.join_all(others, &client, &masters, Some(&first.pki())).await?;
-            steps.done(format!("{} masters, API ready on each", self.masters.len()));
-            Ok(steps.elapsed())
-        };
-        let join_nodes = async {
-            if self.cluster.simulated() {
-                return self.start_nodes(&authorities).await;
-            }
-            self.join_all(&self.nodes, &client, &all, None).await
-        };
-        let (api, ()) = tokio::try_join!(join_masters, join_nodes)?;
+        self.join_all(others, &client, &masters, Some(&first.pki())).await?;
+        steps.done(format!("{} masters, API ready on each", self.masters.len()));
+        let api = steps.elapsed();
+        // After the masters: a new node starts the addons' Pods, which would take the processors from them.
+        if self.cluster.simulated() {
+            self.start_nodes(&authorities).await?;
+        } else {
+            self.join_all(&self.nodes, &client, &all, None).await?;
+        }
         self.nodes_done(steps);
         Ok(api)
     }
