@@ -64,7 +64,7 @@ def run(context: Context) -> tuple[int, int]:
     """Runs the suite's CSI tests with the driver."""
     binary = os.path.realpath(context.binary)
     environment = {**os.environ, 'CSI_DRIVER': archive(context.cache), 'TRIREME': binary}
-    said = subprocess.run(CARGO, cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
+    said = subprocess.run([*CARGO, '--', '--test-threads=8'], cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
     print(said.stdout)
     passed = sum(int(count) for count in re.findall(r'(\d+) passed', said.stdout))
     failed = sum(int(count) for count in re.findall(r'(\d+) failed', said.stdout))

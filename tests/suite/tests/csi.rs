@@ -3,12 +3,12 @@
 #![cfg(feature = "csi-driver")]
 
 use anyhow::{Context, Result};
-use harness::{Cluster, Options, repository_file, until, until_some};
+use harness::{Cluster, ClusterRef, Options, SharedCluster, repository_file, until, until_some};
 use http::Method;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use suite::namespace::{Namespace, shell, with};
+use tokio::sync::Mutex;
 
 const DRIVER: &str = "directories.csi.example.com";
 const NODES: [&str; 2] = ["node-1", "node-2"];
@@ -16,27 +16,47 @@ const NODES: [&str; 2] = ["node-1", "node-2"];
 const STAY: &str = "exec sleep 1000";
 const ATTACHMENTS: &str = "/apis/storage.k8s.io/v1/volumeattachments";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn volumes_of_a_csi_driver_are_mounted_in_pods() -> Result<()> {
-    let image = std::env::var("CSI_DRIVER").context("CSI_DRIVER is the driver's image archive")?;
-    let flags = vec![format!("--import={image}")];
-    let options = Options { masters: 1, nodes: NODES.len(), flags, ..Options::default() };
-    let cluster = Arc::new(Cluster::start(options).await?);
+/// The cluster of the tests that disturb no other.
+static CLUSTER: SharedCluster = SharedCluster::new(options);
+/// Held by a test with a cluster of its own: each runs many sidecars.
+static OWN_CLUSTER: Mutex<()> = Mutex::const_new(());
+
+fn image() -> String {
+    std::env::var("CSI_DRIVER").expect("CSI_DRIVER is the driver's image archive")
+}
+
+fn options() -> Options {
+    let flags = vec![format!("--import={}", image())];
+    Options { masters: 1, nodes: NODES.len(), flags, ..Options::default() }
+}
+
+/// Acquires the shared cluster, with the driver.
+async fn shared_cluster() -> Result<ClusterRef> {
+    static INSTALLING: Mutex<()> = Mutex::const_new(());
+    let cluster = CLUSTER.acquire().await?;
+    let _installing = INSTALLING.lock().await;
+    install_driver(&cluster).await?;
+    Ok(cluster)
+}
+
+async fn install_driver(cluster: &Cluster) -> Result<()> {
+    install_controller(cluster).await?;
+    install_on_nodes(cluster).await
+}
+
+async fn install_controller(cluster: &Cluster) -> Result<()> {
     // Definitions and roles of the sidecars.
-    let upstream = Path::new(&image).with_extension("yaml").display().to_string();
+    let upstream = Path::new(&image()).with_extension("yaml").display().to_string();
     cluster.kubectl().stdout(&["apply", "-f", &upstream]).await?;
     cluster.kubectl().stdout(&["wait", "crd", "--all", "--for=condition=Established"]).await?;
-    let of = || cluster.clone();
-    // Installs the driver for the other scenarios.
-    a_pod_waits_for_its_driver(of()).await?;
-    tokio::try_join!(data_follow_a_pod_to_another_node(of()), a_volume_ends_with_its_pod(of()),)?;
-    a_restarted_agent_unmounts_volumes_of_deleted_pods(of()).await?;
-    tokio::try_join!(
-        a_volume_is_expanded_online_and_offline(of()),
-        snapshots_are_restored_and_claims_cloned(of()),
-        a_pod_waits_for_storage_capacity(of())
-    )?;
-    Arc::into_inner(cluster).context("the cluster is still in use")?.stop().await
+    install(cluster, "controller.yaml", "").await
+}
+
+async fn install_on_nodes(cluster: &Cluster) -> Result<()> {
+    for node in NODES {
+        install(cluster, "node.yaml", node).await?;
+    }
+    Ok(())
 }
 
 /// Applies a manifest of the driver.
@@ -93,14 +113,15 @@ fn mounts(cluster: &Cluster, node: &str, pod: &Value) -> Result<usize> {
     Ok(points.filter(|point| Path::new(point).starts_with(&dir)).count())
 }
 
-async fn a_pod_waits_for_its_driver(cluster: Arc<Cluster>) -> Result<()> {
-    install(&cluster, "controller.yaml", "").await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_waits_for_its_driver() -> Result<()> {
+    let _turn = OWN_CLUSTER.lock().await;
+    let mut cluster = Cluster::start(options()).await?;
+    install_controller(&cluster).await?;
     let ns = Namespace::create(&cluster, "early").await?;
     ns.pod("web", mounting("node-1", STAY, inline())).await?;
     ns.until_event("web", "FailedMount", "not found in the list of registered CSI drivers").await;
-    for node in NODES {
-        install(&cluster, "node.yaml", node).await?;
-    }
+    install_on_nodes(&cluster).await?;
     ns.until_ready("web").await;
     for node in NODES {
         let path = format!("/apis/storage.k8s.io/v1/csinodes/{node}");
@@ -115,10 +136,14 @@ async fn a_pod_waits_for_its_driver(cluster: Arc<Cluster>) -> Result<()> {
         let labels = &found["metadata"]["labels"];
         assert_eq!(labels[format!("{DRIVER}/node")], node, "topology of the driver");
     }
-    ns.delete("v1/pods", "web").await
+    cluster.stop().await
 }
 
-async fn data_follow_a_pod_to_another_node(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn data_follow_a_pod_to_another_node() -> Result<()> {
+    let _turn = OWN_CLUSTER.lock().await;
+    let mut cluster = Cluster::start(options()).await?;
+    install_driver(&cluster).await?;
     let ns = Namespace::create(&cluster, "moving").await?;
     claim(&ns).await?;
     let script = format!("echo row >>/data/rows && {STAY}");
@@ -150,10 +175,12 @@ async fn data_follow_a_pod_to_another_node(cluster: Arc<Cluster>) -> Result<()> 
         is_detached && !volumes(&cluster).iter().any(is_left)
     })
     .await;
-    Ok(())
+    cluster.stop().await
 }
 
-async fn a_volume_ends_with_its_pod(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_ends_with_its_pod() -> Result<()> {
+    let cluster = shared_cluster().await?;
     let ns = Namespace::create(&cluster, "inline").await?;
     let spec = mounting("node-1", &format!("echo x >/data/inline && {STAY}"), inline());
     ns.pod("scratch", spec).await?;
@@ -163,10 +190,14 @@ async fn a_volume_ends_with_its_pod(cluster: Arc<Cluster>) -> Result<()> {
     assert!(volumes(&cluster).iter().any(is_inline));
     ns.delete("v1/pods", "scratch").await?;
     until("the volume is gone", || async { !volumes(&cluster).iter().any(is_inline) }).await;
-    Ok(())
+    cluster.release().await
 }
 
-async fn a_restarted_agent_unmounts_volumes_of_deleted_pods(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_agent_unmounts_volumes_of_deleted_pods() -> Result<()> {
+    let _turn = OWN_CLUSTER.lock().await;
+    let mut cluster = Cluster::start(options()).await?;
+    install_driver(&cluster).await?;
     let ns = Namespace::create(&cluster, "restart").await?;
     claim(&ns).await?;
     let [stays, goes] = ["stays", "goes"];
@@ -185,7 +216,7 @@ async fn a_restarted_agent_unmounts_volumes_of_deleted_pods(cluster: Arc<Cluster
     assert_eq!(mounts(&cluster, "node-2", &staying)?, 1, "its Pod still runs");
     ns.kubectl.stdout(&["delete", "pod", "-n", "restart", stays, "--wait"]).await?;
     assert_eq!(mounts(&cluster, "node-2", &staying)?, 0, "found again after the restart");
-    Ok(())
+    cluster.stop().await
 }
 
 /// Waits until the status of the claim `data` has a value; returns the status.
@@ -203,8 +234,10 @@ async fn resize(ns: &Namespace, size: &str) -> Result<String> {
     ns.kubectl.stdout(&["patch", "pvc", "data", "-p", &patch.to_string()]).await
 }
 
-async fn a_volume_is_expanded_online_and_offline(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_is_expanded_online_and_offline() -> Result<()> {
     const STATE: &str = "allocatedResourceStatuses";
+    let cluster = shared_cluster().await?;
     let ns = Namespace::create(&cluster, "growing").await?;
     claim(&ns).await?;
     ns.pod("online", mounting("node-1", STAY, claimed())).await?;
@@ -233,10 +266,12 @@ async fn a_volume_is_expanded_online_and_offline(cluster: Arc<Cluster>) -> Resul
     let status = until_status(&ns, STATE, "NodeResizeInfeasible").await;
     assert!(status["conditions"].to_string().contains("NodeResizeError"), "{status}");
     ns.until_event("offline", "VolumeResizeFailed", "code = OutOfRange desc = too large").await;
-    Ok(())
+    cluster.release().await
 }
 
-async fn snapshots_are_restored_and_claims_cloned(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_are_restored_and_claims_cloned() -> Result<()> {
+    let cluster = shared_cluster().await?;
     let ns = Namespace::create(&cluster, "copies").await?;
     claim(&ns).await?;
     ns.pod("db", mounting("node-1", STAY, claimed())).await?;
@@ -269,10 +304,12 @@ async fn snapshots_are_restored_and_claims_cloned(cluster: Arc<Cluster>) -> Resu
         left.is_ok_and(|left| left.count() == 0)
     })
     .await;
-    Ok(())
+    cluster.release().await
 }
 
-async fn a_pod_waits_for_storage_capacity(cluster: Arc<Cluster>) -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pod_waits_for_storage_capacity() -> Result<()> {
+    let cluster = shared_cluster().await?;
     let ns = Namespace::create(&cluster, "capacity").await?;
     claim_with(&ns, "data", json!({"resources": {"requests": {"storage": "5Gi"}}})).await?;
     ns.pod("large", with(mounting("", STAY, claimed()), json!({"nodeSelector": {}}))).await?;
@@ -281,5 +318,5 @@ async fn a_pod_waits_for_storage_capacity(cluster: Arc<Cluster>) -> Result<()> {
         "capacity": "9Gi", "nodeTopology": {"matchLabels": {format!("{DRIVER}/node"): "node-2"}}});
     ns.post("storage.k8s.io/v1/csistoragecapacities", pool).await?;
     assert_eq!(ns.until_ready("large").await["spec"]["nodeName"], "node-2");
-    Ok(())
+    cluster.release().await
 }
