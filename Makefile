@@ -42,8 +42,8 @@ fmt: ## Check code formatting
 	cargo fmt --all --check
 clippy: ## Run clippy; warnings are errors
 	cargo clippy --locked --workspace --all-targets -- -D warnings
-tidy: ## Check source layout: crate layering, tables, file sizes
-	$(CARGO_TEST) -p tidy --test '*'
+tidy: ## Check source layout: crate layering, tables, file sizes, wording; prints their figures
+	$(CARGO_TEST) -p tidy --test '*' -- --show-output
 deny: ## Check licences and sources of dependencies (installs cargo-deny)
 	@cargo deny --version >/dev/null 2>&1 || cargo install --locked cargo-deny
 	cargo deny check licenses bans sources

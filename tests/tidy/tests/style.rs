@@ -28,7 +28,42 @@ fn files_are_short_and_begin_with_a_description() {
             violations.push(format!("{}: name it after its subject", file.path));
         }
     }
+    print_lengths();
     assert_none("files", &violations);
+}
+
+/// Prints the lengths of the product's files and functions, without tests.
+fn print_lengths() {
+    let (mut of_files, mut of_functions) = (Vec::new(), Vec::new());
+    for file in files(".rs").iter().filter(|file| !file.is_test()) {
+        let code: Vec<&str> = file.text.lines().take(file.code_lines()).collect();
+        of_files.push(code.len());
+        of_functions.extend(function_lengths(&code));
+    }
+    for (what, mut lengths) in [("files", of_files), ("functions", of_functions)] {
+        lengths.sort_unstable();
+        let [median, high] = [50, 90].map(|percent| lengths[lengths.len() * percent / 100]);
+        println!("lines of {} {what}: median {median}, 90th percentile {high}", lengths.len());
+    }
+}
+
+/// Lines of each function with a body, in formatted code: from `fn` to the brace with the same indentation.
+fn function_lengths(code: &[&str]) -> Vec<usize> {
+    let is_modifier = |word: &&str| word.starts_with("pub") || matches!(*word, "async" | "const");
+    let length = |(at, line): (usize, &&str)| {
+        line.split_whitespace().find(|word| !is_modifier(word)).filter(|word| *word == "fn")?;
+        let opening = code[at..].iter().find(|line| line.ends_with(['{', '}', ';']))?;
+        let end = format!("{}}}", &line[..line.len() - line.trim_start().len()]);
+        let last = code[at..].iter().position(|line| *line == end);
+        last.filter(|_| opening.ends_with('{')).map(|last| last + 1)
+    };
+    code.iter().enumerate().filter_map(length).collect()
+}
+
+#[test]
+fn functions_are_measured_to_their_closing_brace() {
+    let code = "trait A {\n    fn a();\n    async fn b() {\n        if x {\n        }\n    }\n}\npub fn c() {\n}";
+    assert_eq!(function_lengths(&code.lines().collect::<Vec<_>>()), [4, 2]);
 }
 
 #[test]

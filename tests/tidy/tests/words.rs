@@ -155,6 +155,10 @@ fn doc_comments_name_things_instead_of_persons_and_questions() {
     let all = figures();
     let mut violations = Vec::new();
     for (directory, figures) in &all {
+        let (openings, persons) = (figures.openings(), figures.persons());
+        println!(
+            "{directory:<28}{openings:>5.1} % bad openings{persons:>6.1} persons per 1000 words"
+        );
         let row = EXCEPTIONS.iter().find(|row| row.0 == directory);
         let name = format!("{directory}: % of comments with a bad opening");
         let exception = row.map(|row| row.1);
