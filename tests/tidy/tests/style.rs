@@ -33,6 +33,7 @@ fn files_are_short_and_begin_with_a_description() {
 }
 
 /// Prints the lengths of the product's files and functions, without tests.
+#[allow(clippy::print_stdout, reason = "`make tidy` shows the output of the test that calls it")]
 fn print_lengths() {
     let (mut of_files, mut of_functions) = (Vec::new(), Vec::new());
     for file in files(".rs").iter().filter(|file| !file.is_test()) {
