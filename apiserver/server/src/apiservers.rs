@@ -21,6 +21,7 @@ use crate::request_info::Subresource;
 use crate::server::Server;
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Compare, Error, Event, Item, Outcome, Txn, keys};
+use crate::strategy::Generation;
 
 /// Seconds until the key of a dead replica expires.
 const TTL: i64 = 3;
@@ -207,7 +208,7 @@ async fn write_object(
         new.pointer("/metadata/labels").and_then(Value::as_object).cloned().unwrap_or_default();
     all.extend(labels.map(|(key, value)| (key.clone(), value.clone())));
     fields::set(&mut new, "/metadata/labels", all);
-    if plural == "endpointslices" {
+    if kind.strategy.rules().generation != Generation::Never {
         let before = old.as_ref().and_then(|old| fields::integer(old, "/metadata/generation"));
         let changed = old.as_ref().is_none_or(|old| old["endpoints"] != new["endpoints"]);
         let generation = before.unwrap_or(0) + i64::from(changed);

@@ -462,8 +462,7 @@ fn check_shape(
         let lost = named && none && !info.name.is_empty();
         return Err(if lost { no_such_resource() } else { rest::not_allowed() });
     }
-    let itself = resource.plural == "namespaces" && info.name == info.namespace;
-    if !resource.namespaced && !info.namespace.is_empty() && !itself {
+    if !resource.namespaced && info.is_inside_namespace() {
         return Err(no_such_resource());
     }
     Ok(())

@@ -57,6 +57,15 @@ impl Kind {
         self.custom.is_none()
     }
 
+    /// Fields that field selectors can use, name and namespace first.
+    pub(crate) fn selectable_fields(&self) -> impl Iterator<Item = &str> {
+        let rules = self.strategy.rules();
+        let namespace = rules.has_selectable_namespace.then_some("metadata.namespace");
+        let custom = self.custom.iter().flat_map(|custom| &custom.version().selectable);
+        let built_in = namespace.into_iter().chain(rules.selectable_fields.iter().copied());
+        ["metadata.name"].into_iter().chain(built_in).chain(custom.map(|field| &*field.name))
+    }
+
     pub(crate) fn has_conversion_webhook(&self) -> bool {
         self.converter.as_ref().is_some_and(|converter| converter.has_webhook())
     }

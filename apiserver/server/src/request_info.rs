@@ -89,6 +89,12 @@ fn unescape(text: &str) -> Option<String> {
 }
 
 impl RequestInfo {
+    /// Whether the path names something in a namespace. The path of a Namespace has one too: its own name.
+    pub(crate) fn is_inside_namespace(&self) -> bool {
+        let is_itself = self.resource == "namespaces" && self.name == self.namespace;
+        !self.namespace.is_empty() && !is_itself
+    }
+
     pub(crate) fn parse(method: &Method, path: &str, query: Option<&str>) -> Self {
         let query = Query::parse(query.unwrap_or_default());
         let path = percent_decode_str(path).decode_utf8_lossy().into_owned();

@@ -167,8 +167,9 @@ fn object_bytes(call: &Call, object: Value) -> Result<Bytes, Status> {
 
 /// Name of upstream's internal package of the group, which error messages contain.
 fn internal_group(call: &Call) -> &'static str {
-    match call.kind.resource.group.split('.').next().unwrap_or_default() {
-        "" | "events" => "core",
+    let group = call.kind.strategy.rules().group_in_errors.unwrap_or(call.kind.resource.group);
+    match group.split('.').next().unwrap_or_default() {
+        "" => "core",
         group => group,
     }
 }

@@ -113,6 +113,10 @@ pub(crate) struct Rules {
     /// JSON pointer of the PodSpec, from which fields behind disabled feature gates are removed too; empty if the kind has
     /// none.
     pub pod_spec: &'static str,
+    /// Fields that field selectors can use, besides name and namespace.
+    pub selectable_fields: &'static [&'static str],
+    /// Field selectors can use `metadata.namespace`, which is empty if the kind is cluster-scoped.
+    pub has_selectable_namespace: bool,
     /// Wording of the error for an unsupported field selector.
     pub field_selector_error: FieldSelectorError,
     /// Bookmarks contain `spec.replicas: 0`, because upstream's type doesn't omit the field.
@@ -123,8 +127,8 @@ pub(crate) struct Rules {
     pub counts_disabled_fields: bool,
     /// The subresource `status` can be a Table.
     pub has_status_tables: bool,
-    /// Group that validation errors and failed preconditions name, if it is not the kind's own.
-    pub invalid_group: Option<&'static str>,
+    /// Group that error messages name, if it is not the kind's own.
+    pub group_in_errors: Option<&'static str>,
     /// A failed precondition of a DELETE names the resource instead of the kind, in the words of upstream's storage.
     /// This is their first word.
     pub storage_precondition_errors: Option<&'static str>,
@@ -175,12 +179,14 @@ impl Rules {
         disabled_fields: &[],
         checked_empty_lists: &[],
         pod_spec: "",
+        selectable_fields: &[],
+        has_selectable_namespace: true,
         field_selector_error: FieldSelectorError::Unknown,
         has_replicas: false,
         deprecation: None,
         counts_disabled_fields: false,
         has_status_tables: true,
-        invalid_group: None,
+        group_in_errors: None,
         storage_precondition_errors: None,
         convert: None,
         field_label: |label| Cow::Borrowed(label),

@@ -1,8 +1,7 @@
 //! The facts registry: built-in types and resources as data.
 //!
 //! `facts-gen` generates `facts.json.gz` from published data: types with protobuf numbers, OpenAPI, discovery, table
-//! columns; see `make facts`. The file is parsed on first use. `selectable` is written by hand: no published document
-//! lists these fields.
+//! columns; see `make facts`. The file is parsed on first use.
 //!
 //! The registry has the stable kinds that the API server serves, and the kinds of `meta.k8s.io`.
 
@@ -11,7 +10,6 @@ mod names;
 pub mod raw;
 mod registry;
 mod resource;
-mod selectable;
 mod types;
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use serde_json::Value;
 use super::{
     registry::Registry,
     resource::{Column, Gvk, Resource, Subresource},
-    selectable,
     types::{
         Embed, Field, List, ListType, Map, Name, Node, Omit, Scalar, Struct, Type, TypeId, Types,
         Unknown,
@@ -250,7 +249,6 @@ fn build_resource(raw: RawResource<'static>) -> Resource {
         ty: TypeId(raw.ty),
         list_ty: raw.list.map(|(_, ty)| TypeId(ty)),
         list_kind: raw.list.map(|(kind, _)| kind),
-        selectable_fields: selectable::fields(group, plural, raw.namespaced),
     }
 }
 

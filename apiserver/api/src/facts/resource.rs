@@ -39,8 +39,6 @@ pub struct Resource {
     pub list_ty: Option<TypeId>,
     /// Kind of a list, such as `PodList`.
     pub list_kind: Option<&'static str>,
-    /// Fields that field selectors can use, including `metadata.name` and `metadata.namespace`.
-    pub selectable_fields: Vec<&'static str>,
 }
 
 /// A subresource such as `pods/status`.

@@ -49,18 +49,30 @@ pub(crate) fn validate_template_labels(
     errors.invalid(&metadata.child("labels"), labels.clone(), why);
 }
 
+/// Whether the selector is missing or can be parsed.
+pub(crate) fn has_readable_selector(spec: &Value) -> bool {
+    Labels::from_selector(get(spec, "selector")).is_ok()
+}
+
+/// Reports a selector that can't be parsed.
+pub(crate) fn reject_selector(spec: &Value, path: &Path<'_>, why: &str, errors: &mut Errors) {
+    let shown = label_selector::shown(get(spec, "selector"));
+    errors.invalid_raw(&path.child("selector"), shown, why);
+}
+
+/// Validates the template of a ReplicaSet or a Deployment, provided that its selector can be parsed.
+pub(crate) fn validate_replica_template(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    if has_readable_selector(spec) {
+        validate_template(spec, path, "ReplicaSet", errors);
+    } else {
+        reject_selector(spec, path, "invalid label selector", errors);
+    }
+}
+
+/// Validates the template of a workload. Messages name it by `kind`.
 pub(crate) fn validate_template(spec: &Value, path: &Path<'_>, kind: &str, errors: &mut Errors) {
     let template = get(spec, "template");
     let under = path.child("template");
-    if Labels::from_selector(get(spec, "selector")).is_err() && kind != "DaemonSet" {
-        let shown = label_selector::shown(get(spec, "selector"));
-        let why = if kind == "StatefulSet" { "" } else { "invalid label selector" };
-        errors.invalid_raw(&path.child("selector"), shown, why);
-        if kind == "StatefulSet" {
-            validate_long_running(template, &under, kind, errors);
-        }
-        return;
-    }
     validate_template_labels(spec, template, &under, errors);
     pod_template::validate(template, &under, errors);
     validate_long_running(template, &under, kind, errors);

@@ -174,7 +174,6 @@ fn resources_and_tables_can_be_built_at_run_time() {
         ty: TypeId(0),
         list_ty: None,
         list_kind: Some(intern("WidgetList")),
-        selectable_fields: vec!["metadata.name", intern("spec.size")],
     };
     assert_eq!(widgets.qualified(), "widgets.example.com");
     let table = with_rows(&widgets.columns, vec![json!({"cells": ["a", 3]})]);

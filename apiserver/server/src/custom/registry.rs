@@ -283,7 +283,6 @@ fn resource(definition: &Definition, version: &Version, terminating: bool) -> Re
     if version.scale.is_some() {
         add("scale", Gvk { group: "autoscaling", version: "v1", kind: "Scale" });
     }
-    let own = version.selectable.iter().map(|field| intern(&field.name));
     Resource {
         group,
         version: name,
@@ -304,6 +303,5 @@ fn resource(definition: &Definition, version: &Version, terminating: bool) -> Re
         ty: registry().object_meta().id(),
         list_ty: None,
         list_kind: Some(intern(&names.list_kind)),
-        selectable_fields: ["metadata.name", "metadata.namespace"].into_iter().chain(own).collect(),
     }
 }

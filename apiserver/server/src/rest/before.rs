@@ -261,7 +261,7 @@ pub(crate) async fn validate(
     super::empty_lists::show(call, &mut errors);
     let resource = &ctx.kind.resource;
     let name = fields::text(new, "/metadata/name");
-    let group = ctx.kind.strategy.rules().invalid_group.unwrap_or(resource.group);
+    let group = ctx.kind.strategy.rules().group_in_errors.unwrap_or(resource.group);
     Err(Status::invalid(group, resource.kind, name, errors))
 }
 

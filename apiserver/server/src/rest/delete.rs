@@ -349,7 +349,7 @@ pub(crate) fn check_preconditions(
                 ),
             ),
         };
-        let group = call.kind.strategy.rules().invalid_group.unwrap_or(resource.group);
+        let group = call.kind.strategy.rules().group_in_errors.unwrap_or(resource.group);
         return Err(Status::conflict(group, kind, name, &text));
     }
     Ok(())

@@ -32,7 +32,7 @@ impl Predicate {
         let mut deep = false;
         if let Some(fields) = &options.fields {
             for path in fields.paths().map(rules.field_label) {
-                if !kind.resource.selectable_fields.contains(&&*path) {
+                if !kind.selectable_fields().any(|field| field == path) {
                     return Err(unknown(kind, &path));
                 }
                 deep |= !matches!(&*path, "metadata.name" | "metadata.namespace");
@@ -175,8 +175,8 @@ pub(crate) fn attributes(kind: &Kind, stored: &[u8], is_deep: bool) -> Option<Va
     }
     let object: &Value = &serde_json::from_slice(stored).ok()?;
     let rules = kind.strategy.rules();
-    let field = |label: &&str| ((*label).to_owned(), value(&rules, object, label).into());
-    let fields: Map<String, Value> = kind.resource.selectable_fields.iter().map(field).collect();
+    let field = |label: &str| (label.to_owned(), value(&rules, object, label).into());
+    let fields: Map<String, Value> = kind.selectable_fields().map(field).collect();
     Some(json!({"labels": object["metadata"]["labels"], "fields": fields}))
 }
 

@@ -32,7 +32,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     let path = Path::new("spec");
     errors.not_negative(&path.child("replicas"), integer(spec, "replicas"));
     workload::validate_selector(spec, &path, "deployment", errors);
-    workload::validate_template(spec, &path, "ReplicaSet", errors);
+    workload::validate_replica_template(spec, &path, errors);
     strategy(get(spec, "strategy"), &path.child("strategy"), errors);
     let ready = integer(spec, "minReadySeconds");
     errors.not_negative(&path.child("minReadySeconds"), ready);

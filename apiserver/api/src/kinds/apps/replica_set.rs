@@ -30,7 +30,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
     errors.not_negative(&path.child("replicas"), integer(spec, "replicas"));
     errors.not_negative(&path.child("minReadySeconds"), integer(spec, "minReadySeconds"));
     workload::validate_selector(spec, &path, "deployment", errors);
-    workload::validate_template(spec, &path, "ReplicaSet", errors);
+    workload::validate_replica_template(spec, &path, errors);
 }
 
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {

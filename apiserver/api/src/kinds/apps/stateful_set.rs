@@ -67,7 +67,13 @@ fn validate_spec(spec: &Value, errors: &mut Errors) {
     errors.not_negative(&ordinals.child("start"), integer(get(spec, "ordinals"), "start"));
 
     workload::validate_selector(spec, &path, "statefulset", errors);
-    workload::validate_template(&with_claims(spec), &path, "StatefulSet", errors);
+    if workload::has_readable_selector(spec) {
+        workload::validate_template(&with_claims(spec), &path, "StatefulSet", errors);
+    } else {
+        workload::reject_selector(spec, &path, "", errors);
+        let template = get(spec, "template");
+        workload::validate_long_running(template, &path.child("template"), "StatefulSet", errors);
+    }
 }
 
 /// The spec as the controller completes it: claims replace volumes of their names, and it sets the Pods' host names.

@@ -22,6 +22,7 @@ impl Strategy for Job {
                 (label == "status.successful")
                     .then(|| job["status"]["succeeded"].as_i64().unwrap_or(0).to_string())
             },
+            selectable_fields: &["status.successful"],
             field_selector_error: FieldSelectorError::NotSupportedForKind,
             disabled_fields: &["/spec/scheduling"],
             pod_spec: "/spec/template/spec",

@@ -15,7 +15,12 @@ struct SigningRequest;
 
 impl Strategy for SigningRequest {
     fn rules(&self) -> Rules {
-        Rules { field_selector_error: FieldSelectorError::NotSupported, ..Rules::DEFAULT }
+        Rules {
+            selectable_fields: &["spec.signerName"],
+            has_selectable_namespace: false,
+            field_selector_error: FieldSelectorError::NotSupported,
+            ..Rules::DEFAULT
+        }
     }
 
     /// The spec is immutable, and only subresources write the status.

@@ -16,6 +16,8 @@ struct PodCertificateRequest;
 impl Strategy for PodCertificateRequest {
     fn rules(&self) -> Rules {
         Rules {
+            selectable_fields: &["spec.signerName", "spec.podName", "spec.nodeName"],
+            has_selectable_namespace: false,
             field_selector_error: FieldSelectorError::NotSupported,
             unconditional_update: false,
             status_reset_fields: ResetFields::AllButStatus,

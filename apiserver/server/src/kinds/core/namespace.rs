@@ -24,6 +24,8 @@ impl Strategy for Namespace {
             has_unsafe_deletion: false,
             propagation: Propagation::ForegroundUnlessOrphaned,
             storage_precondition_errors: Some("Precondition"),
+            selectable_fields: &["status.phase", "name"],
+            has_selectable_namespace: false,
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT
         }

@@ -18,6 +18,8 @@ impl Strategy for Node {
                     .then(|| fields::flag(node, "/spec/unschedulable").to_string())
             },
             disabled_fields: &["/spec/podPreemptionPolicy", "/status/config"],
+            selectable_fields: &["spec.unschedulable"],
+            has_selectable_namespace: false,
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT
         }

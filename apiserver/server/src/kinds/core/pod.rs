@@ -32,6 +32,18 @@ impl Strategy for Pod {
         Rules {
             generation: Generation::Spec,
             returns_deleted: true,
+            selectable_fields: &[
+                "spec.nodeName",
+                "spec.restartPolicy",
+                "spec.schedulerName",
+                "spec.serviceAccountName",
+                "spec.hostNetwork",
+                "status.phase",
+                "status.podIP",
+                "status.podIPs",
+                "status.nominatedNodeName",
+                "spec.host",
+            ],
             field_selector_error: FieldSelectorError::NotSupported,
             pod_spec: "/spec",
             disabled_fields: &[

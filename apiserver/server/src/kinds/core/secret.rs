@@ -18,7 +18,11 @@ struct Secret;
 
 impl Strategy for Secret {
     fn rules(&self) -> Rules {
-        Rules { field_selector_error: FieldSelectorError::NotSupported, ..Rules::DEFAULT }
+        Rules {
+            selectable_fields: &["type"],
+            field_selector_error: FieldSelectorError::NotSupported,
+            ..Rules::DEFAULT
+        }
     }
 
     /// `stringData` must be merged before managed fields are updated, because it has no owner.

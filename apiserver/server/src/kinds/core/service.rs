@@ -26,6 +26,7 @@ impl Strategy for Service {
         Rules {
             returns_deleted: true,
             create_on_update: true,
+            selectable_fields: &["spec.clusterIP", "spec.type"],
             field_selector_error: FieldSelectorError::NotSupported,
             ..Rules::DEFAULT
         }

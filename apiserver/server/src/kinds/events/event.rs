@@ -6,7 +6,7 @@ use crate::kinds::core::event::RULES;
 use crate::strategy::{Plain, Rules, Strategy};
 
 pub(crate) const STRATEGY: &dyn Strategy =
-    &Plain(Rules { field_label, invalid_group: Some(""), ..RULES });
+    &Plain(Rules { field_label, group_in_errors: Some(""), ..RULES });
 
 /// Name of a selectable field in the core group.
 fn field_label(label: &str) -> Cow<'_, str> {
