@@ -10,28 +10,88 @@ use crate::admission::{self, Operation, Review};
 use crate::document;
 use crate::fields;
 use crate::managers;
+use crate::storage::Txn;
+use crate::strategy::Ctx;
 
 /// Attempts after conflicts about generated names, addresses and quotas.
 const ATTEMPTS: usize = 16;
 
+/// Origin of a new object.
+pub(crate) enum Source {
+    /// The body of a POST.
+    Body,
+    /// The decoded body of a PUT.
+    Replacement(Value),
+    /// Server-side apply, which has set the managed fields.
+    Applied(Value),
+}
+
 pub(crate) async fn create(call: &Call) -> Result<Answer, Status> {
     input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
+    run(call, Source::Body, &options).await
+}
+
+/// Creates an object: decodes it and sets defaults, admits it, validates it, converts it to the stored version and
+/// commits it.
+pub(crate) async fn run(
+    call: &Call,
+    source: Source,
+    options: &WriteOptions,
+) -> Result<Answer, Status> {
+    let ctx = call.ctx(options.dry_run);
+    let manager =
+        (!matches!(source, Source::Applied(_))).then(|| options.manager_or(call.user_agent()));
+    let mut admitted = match source {
+        Source::Body => decode(call, options)?,
+        Source::Replacement(object) | Source::Applied(object) => object,
+    };
+    let is_generated = before::generate_name(&mut admitted);
+    admit(call, &ctx, &mut admitted, manager.as_deref()).await?;
+    let mut last = None;
+    for attempt in 0..ATTEMPTS {
+        if attempt > 0 && is_generated {
+            fields::remove(&mut admitted, "/metadata/name");
+            before::generate_name(&mut admitted);
+        }
+        let mut object = admitted.clone();
+        let charged = validate(call, &ctx, &mut object).await?;
+        let key = call.key(call.namespace(), fields::text(&object, "/metadata/name"));
+        if ctx.dry_run && call.server.storage.get_local(&key).await?.item.is_some() {
+            return Err(exists(call, &object, None));
+        }
+        let new = Some(&mut object);
+        let write =
+            Write { key: key.clone(), new, old: None, revision: 0, lease: 0, with: charged };
+        match commit::commit(call, &ctx, write).await? {
+            Committed::Stored { revision } => {
+                if !ctx.dry_run {
+                    document::set_revision(&mut object, revision);
+                }
+                return Ok(Answer::object(object).code(201));
+            }
+            Committed::Moved if is_generated => last = Some(exists(call, &object, None)),
+            Committed::Moved => {
+                let current = call.server.storage.get_local(&key).await?.item;
+                let current = current.and_then(|i| document::decode(&i.value, i.revision).ok());
+                return Err(exists(call, &object, current.as_ref()));
+            }
+            Committed::Busy => {
+                call.server.storage.barrier().await?;
+            }
+        }
+    }
+    Err(last.unwrap_or_else(|| Status::internal("too much contention, try again")))
+}
+
+/// Decodes the body and sets defaults.
+fn decode(call: &Call, options: &WriteOptions) -> Result<Value, Status> {
     let mut object = input::object(call, options.strictness)?;
     input::check_namespace(call, &mut object)?;
-
     if !options.dry_run {
         check_revision(&object)?;
     }
-    let (object, revision) = store(call, object, &options).await?;
-    Ok(created(object, revision, options.dry_run))
-}
-
-pub(crate) fn created(mut object: Value, revision: i64, dry_run: bool) -> Answer {
-    if !dry_run {
-        document::set_revision(&mut object, revision);
-    }
-    Answer::object(object).code(201)
+    Ok(object)
 }
 
 /// Rejects a resourceVersion in a new object.
@@ -45,88 +105,38 @@ fn check_revision(object: &Value) -> Result<(), Status> {
     }
 }
 
-/// Creates a decoded object.
-pub(crate) async fn store(
+/// Sets the server's metadata and runs mutating admission. The client's fields are assigned to `manager`.
+async fn admit(
     call: &Call,
-    object: Value,
-    options: &WriteOptions,
-) -> Result<(Value, i64), Status> {
-    make(call, object, options, Some(options.manager_or(call.user_agent()))).await
-}
-
-/// Creates an object whose managed fields are complete, after server-side apply.
-pub(crate) async fn store_owned(
-    call: &Call,
-    object: Value,
-    options: &WriteOptions,
-) -> Result<(Value, i64), Status> {
-    make(call, object, options, None).await
-}
-
-async fn make(
-    call: &Call,
-    object: Value,
-    options: &WriteOptions,
-    manager: Option<String>,
-) -> Result<(Value, i64), Status> {
-    let ctx = call.ctx(options.dry_run);
-    let dry_run = options.dry_run;
-    let mut mutated = object;
-    let generated = before::generate_name(&mut mutated);
+    ctx: &Ctx<'_>,
+    object: &mut Value,
+    manager: Option<&str>,
+) -> Result<(), Status> {
     if call.kind.custom.as_ref().is_some_and(|custom| custom.terminating) {
         let resource = &call.kind.resource;
-        let name = fields::text(&mutated, "/metadata/name");
+        let name = fields::text(object, "/metadata/name");
         let why = "create not allowed while custom resource definition is terminating";
         return Err(Status::forbidden(resource.group, resource.plural, name, why));
     }
-    before::fill_metadata(&mut mutated);
-    before::unique_owners(call, &mut mutated, false);
+    before::fill_metadata(object);
+    before::unique_owners(call, object, false);
     // Fields that plugins and the strategy add have no owner: only the client's fields do.
-    if let Some(manager) = &manager {
-        managers::updated(&ctx, None, &mut mutated, manager).await;
+    if let Some(manager) = manager {
+        managers::updated(ctx, None, object, manager).await;
     }
-    admission::mutate(call, Operation::Create, Some(&mut mutated), None, dry_run).await?;
-    ctx.kind.strategy.warnings_before_create(&mutated).into_iter().for_each(|text| call.warn(text));
-    let mut last = None;
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 && generated {
-            fields::remove(&mut mutated, "/metadata/name");
-            before::generate_name(&mut mutated);
-        }
-        let mut object = mutated.clone();
-        before::create(&ctx, &mut object)?;
-        before::validate(call, &ctx, &object, None).await?;
-        ctx.kind.strategy.complete(&mut object);
-        admission::validate(call, Operation::Create, Some(&object), None, dry_run).await?;
-        let review = Review::new(call, Operation::Create, None, dry_run);
-        let charged = admission::charge(&review, Some(&object)).await?;
-        let name = fields::text(&object, "/metadata/name").to_owned();
-        let key = call.key(call.namespace(), &name);
-        let write = Write {
-            key: key.clone(),
-            new: Some(&mut object),
-            old: None,
-            revision: 0,
-            lease: 0,
-            with: charged,
-        };
-        if dry_run && call.server.storage.get_local(&key).await?.item.is_some() {
-            return Err(exists(call, &object, None));
-        }
-        match commit::commit(call, &ctx, write).await? {
-            Committed::Stored { revision } => return Ok((object, revision)),
-            Committed::Moved if !generated => {
-                let current = call.server.storage.get_local(&key).await?.item;
-                let current = current.and_then(|i| document::decode(&i.value, i.revision).ok());
-                return Err(exists(call, &object, current.as_ref()));
-            }
-            Committed::Moved => last = Some(exists(call, &object, None)),
-            Committed::Busy => {
-                call.server.storage.barrier().await?;
-            }
-        }
-    }
-    Err(last.unwrap_or_else(|| Status::internal("too much contention, try again")))
+    admission::mutate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
+    ctx.kind.strategy.warnings_before_create(object).into_iter().for_each(|text| call.warn(text));
+    Ok(())
+}
+
+/// Runs the kind's strategy, validation and validating admission. Returns the changes of quotas to commit along.
+async fn validate(call: &Call, ctx: &Ctx<'_>, object: &mut Value) -> Result<Option<Txn>, Status> {
+    before::create(ctx, object)?;
+    before::validate(call, ctx, object, None).await?;
+    ctx.kind.strategy.complete(object);
+    admission::validate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
+    let review = Review::new(call, Operation::Create, None, ctx.dry_run);
+    admission::charge(&review, Some(object)).await
 }
 
 /// 409 AlreadyExists; the message tells if the existing object is being deleted.

@@ -441,8 +441,7 @@ impl Patcher<'_> {
         let mut new = self.patched(None, &Versions::new(&call.kind))?;
         self.check_identity(&mut new)?;
         call.server.access.check(&call.user, &creation(call)).await?;
-        let (object, revision) = create::store_owned(call, new, self.options).await?;
-        Ok(create::created(object, revision, self.options.dry_run))
+        create::run(call, create::Source::Applied(new), self.options).await
     }
 }
 

@@ -95,13 +95,10 @@ pub(crate) async fn replace(
         fields::remove(&mut object, "/metadata/resourceVersion");
         let wanted = Attributes { verb: "create", ..Attributes::of(&call.info) };
         call.server.access.check(&call.user, &wanted).await?;
-        match create::store(call, object, options).await {
+        match create::run(call, create::Source::Replacement(object), options).await {
             // Another client has created the object since: replace it.
             Err(status) if status.reason == "AlreadyExists" => {}
-            other => {
-                let (object, revision) = other?;
-                return Ok(create::created(object, revision, options.dry_run));
-            }
+            other => return other,
         }
     }
     Err(conflict(call))
