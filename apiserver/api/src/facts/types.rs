@@ -274,8 +274,11 @@ impl Struct {
 
     /// The field with a JSON name. Case matters.
     pub fn field(&self, json: &str) -> Option<&Field> {
-        let at = self.fields.binary_search_by(|f| f.json.as_ref().cmp(json)).ok()?;
-        self.fields.get(at)
+        // Comparing the first letters avoids most calls of `memcmp`.
+        let initial = |name: &str| name.as_bytes().first().copied();
+        let order =
+            |f: &Field| initial(&f.json).cmp(&initial(json)).then_with(|| (*f.json).cmp(json));
+        self.fields.get(self.fields.binary_search_by(order).ok()?)
     }
 }
 

@@ -6,6 +6,7 @@ use serde_json::de::StrRead;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 
 use super::super::wire::put_bytes;
 use super::encode::{encode_message, is_wrapper, member_value, nested, single, text_leaf};
@@ -58,11 +59,18 @@ impl<'t> ListMessage<'t> {
     }
 }
 
+/// A member of a message in [`Encoder::out`].
+struct Encoded {
+    /// Its number and 0; or that of an inlined struct, and its number there.
+    numbers: [u32; 2],
+    place: Range<usize>,
+}
+
 #[derive(Default)]
 struct Encoder {
     out: Vec<u8>,
-    /// Encoded members of all open messages: number, start and end in `out`.
-    members: Vec<(u32, usize, usize)>,
+    /// Encoded members of all open messages.
+    members: Vec<Encoded>,
     /// Buffer in which members are put in order.
     ordered: Vec<u8>,
 }
@@ -74,19 +82,8 @@ impl Encoder {
         let mut ordered = std::mem::take(&mut self.ordered);
         ordered.clear();
         let members = &mut self.members[first..];
-        members.sort_unstable();
-        let mut there = members.iter().peekable();
-        for (at, member) in &s.members {
-            if let Some((_, from, to)) = there.next_if(|(number, ..)| number == at) {
-                ordered.extend_from_slice(&self.out[*from..*to]);
-                continue;
-            }
-            if let Member::Field(index) = member
-                && !s.fields[*index].pointer
-            {
-                member_value(&mut ordered, *at, ty.at(s.fields[*index].ty), None);
-            }
-        }
+        members.sort_unstable_by_key(|member| member.numbers);
+        put_members(&mut ordered, (ty, s), members, 0, &self.out);
         self.members.truncate(first);
         self.out.truncate(start);
         match number {
@@ -95,6 +92,46 @@ impl Encoder {
         }
         self.ordered = ordered;
     }
+}
+
+/// Appends all members of a struct: those in `source`, sorted by their number at `level`, and the missing ones.
+fn put_members(
+    out: &mut Vec<u8>,
+    (ty, s): (Ty<'_>, &Struct),
+    mut encoded: &[Encoded],
+    level: usize,
+    source: &[u8],
+) {
+    for (number, member) in &s.members {
+        let count = encoded.iter().take_while(|one| one.numbers[level] == *number).count();
+        let (own, rest) = encoded.split_at(count);
+        encoded = rest;
+        match (member, own.last()) {
+            (Member::Field(_), Some(own)) => out.extend_from_slice(&source[own.place.clone()]),
+            (Member::Field(at), None) if s.fields[*at].pointer => {}
+            (Member::Field(at), None) => member_value(out, *number, ty.at(s.fields[*at].ty), None),
+            (Member::Embed(at), _) => nested(out, *number, |part| {
+                let ty = ty.at(s.embeds[*at].ty);
+                ty.as_struct().into_iter().for_each(|s| put_members(part, (ty, s), own, 1, source));
+            }),
+        }
+    }
+}
+
+/// Finds a field in a struct or those that it inlines; returns it with its [numbers](Encoded::numbers).
+fn find_field<'t>(ty: Ty<'t>, s: &'t Struct, name: &str) -> Option<(&'t Field, [u32; 2])> {
+    let numbered = |s: &'t Struct| s.field(name).filter(|field| field.number != 0);
+    numbered(s).map(|field| (field, [field.number, 0])).or_else(|| {
+        s.embeds.iter().find_map(|embed| {
+            let field = numbered(ty.at(embed.ty).as_struct()?)?;
+            Some((field, [embed.number, field.number]))
+        })
+    })
+}
+
+/// Whether a struct inlines one that inlines another.
+fn has_nested_embeds(ty: Ty<'_>, s: &Struct) -> bool {
+    s.embeds.iter().filter_map(|embed| ty.at(embed.ty).as_struct()).any(|s| !s.embeds.is_empty())
 }
 
 /// Text that is borrowed where it has no escape sequences.
@@ -178,7 +215,7 @@ impl<'de> DeserializeSeed<'de> for Single<'_, '_> {
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<bool, D::Error> {
         let number = self.number.unwrap_or_default();
         match self.ty.node() {
-            Node::Struct(s) if s.embeds.is_empty() => deserializer.deserialize_any(self),
+            Node::Struct(s) if !has_nested_embeds(self.ty, s) => deserializer.deserialize_any(self),
             Node::Scalar(Scalar::String | Scalar::Quantity | Scalar::Time | Scalar::MicroTime) => {
                 deserializer.deserialize_any(self)
             }
@@ -227,15 +264,14 @@ impl<'de> Visitor<'de> for Single<'_, '_> {
         let s = ty.as_struct().ok_or_else(|| A::Error::custom("no object is allowed here"))?;
         let (start, first) = (encoder.out.len(), encoder.members.len());
         while let Some(Text(name)) = entries.next_key()? {
-            let Some(Field { number, ty: child, .. }) = s.field(&name).filter(|f| f.number != 0)
-            else {
+            let Some((field, numbers)) = find_field(ty, s, &name) else {
                 entries.next_value::<IgnoredAny>()?;
                 continue;
             };
             let from = encoder.out.len();
-            let member = MemberValue { encoder, number: *number, ty: ty.at(*child) };
+            let member = MemberValue { encoder, number: field.number, ty: ty.at(field.ty) };
             if entries.next_value_seed(member)? {
-                encoder.members.push((*number, from, encoder.out.len()));
+                encoder.members.push(Encoded { numbers, place: from..encoder.out.len() });
             }
         }
         encoder.finish(number, ty, s, start, first);
