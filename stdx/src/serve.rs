@@ -6,6 +6,7 @@
 
 mod address;
 mod connection_limit;
+mod deferred_ping;
 mod protocol_timeout;
 mod write_coalescing;
 
@@ -14,7 +15,8 @@ pub use address::{Address, Listener};
 use crate::Shutdown;
 use bytes::Bytes;
 use connection_limit::ConnectionLimit;
-use http::{Request, Response};
+use deferred_ping::DeferredPing;
+use http::{Request, Response, Version};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::Incoming;
@@ -28,6 +30,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -256,9 +259,12 @@ where
         .keep_alive_interval(Some(Duration::from_secs(20)))
         .timer(TokioTimer::new());
     let pending = PendingRequests::default();
+    let is_http2 = Arc::new(AtomicBool::new(false));
     let stream =
         CoalescedWrites::new(ProtocolTimeout::new(stream, REQUEST_HEAD_TIMEOUT), pending.clone());
-    let service = service_fn(move |request| {
+    let stream = DeferredPing::new(stream, is_http2.clone());
+    let service = service_fn(move |request: Request<Incoming>| {
+        is_http2.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
         // In a box: hyper and Tokio would move all its bytes several times, and keep them for a streamed body.
         let response = Box::pin(service(peer.clone(), request));
         let one = pending.add();
