@@ -40,7 +40,8 @@ impl Handle {
     }
 
     /// Appends an entry to the log, through the current leader, and waits until the leader has
-    /// applied it. Takes up to [`PROPOSE_TIMEOUT`], elections included.
+    /// applied it and has reported that, up to 20 ms later. Takes up to [`PROPOSE_TIMEOUT`],
+    /// elections included.
     ///
     /// The result comes from the local state machine, when it applies the entry. That may be before
     /// this returns, and even if this fails; after [`Error::LeaderChanged`] it will not happen any

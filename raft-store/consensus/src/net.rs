@@ -5,6 +5,7 @@
 //! them waits behind another.
 
 pub(crate) mod connector;
+mod deferred;
 pub(crate) mod link;
 mod requests;
 pub(crate) mod service;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use crate::types::{RaftEntry, RaftPayload};
 
 /// Memory for durable entries.
-const MAX_BYTES: usize = 4 << 20;
+const MAX_BYTES: usize = 2 << 20;
 /// Memory of an entry besides its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 

@@ -16,6 +16,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Memory for entries before RocksDB writes them to a table file.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
+/// Bytes of a write in a batch besides its key and value, at most.
+const WRITE_OVERHEAD_BYTES: usize = 16;
 /// Size of the write-ahead log at which RocksDB flushes its memory.
 const MAX_WAL_BYTES: u64 = 128 << 20;
 
@@ -51,7 +53,12 @@ impl RocksDisk {
     }
 
     fn write_blocking(&self, writes: &[Write], sync: bool) -> io::Result<()> {
-        let mut batch = WriteBatch::default();
+        let bytes = |write: &Write| match write {
+            Write::Put(key, value) | Write::DeleteRange(key, value) => key.len() + value.len(),
+            Write::Delete(key) => key.len(),
+        };
+        let capacity = writes.iter().map(|write| bytes(write) + WRITE_OVERHEAD_BYTES).sum();
+        let mut batch = WriteBatch::with_capacity_bytes(capacity);
         for write in writes {
             match write {
                 Write::Put(key, value) => batch.put(key, value),

@@ -30,21 +30,22 @@ async fn respond(
     request: Request,
 ) -> Result<ForwardResponse, Error> {
     let mut response = ForwardResponse::default();
+    // Large futures are boxed: thousands of proposals in progress would each have their size.
     match request {
         Request::Propose(payload) => components.proposals.propose_locally(term, payload).await?,
         Request::ReadIndex(_) => {
-            response.index = components.read_indexes.confirm_leadership().await?;
+            response.index = Box::pin(components.read_indexes.confirm_leadership()).await?;
         }
         Request::Call(request) => response.answer = components.service.call(request).await?,
         Request::Ask(request) => response.answer = components.service.ask(request).await?,
         Request::Change(change) => {
             let unknown = || Error::Membership("a change that this version does not know".into());
             let change = Change::from_wire(change).ok_or_else(unknown)?;
-            components.membership.change_as_leader(change).await?;
+            Box::pin(components.membership.change_as_leader(change)).await?;
         }
         Request::Pulse(_) => response.pulse = Some(components.health.message()),
         Request::IsDead(id) => {
-            response.is_dead = components.process_deaths.confirms_death(id).await;
+            response.is_dead = Box::pin(components.process_deaths.confirms_death(id)).await;
         }
     }
     Ok(response)

@@ -1,16 +1,30 @@
 //! gRPC service for the other members.
 
-use std::{io, num::NonZeroU64, sync::Arc};
+use std::{
+    io,
+    num::NonZeroU64,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use futures::{StreamExt, stream::BoxStream};
 use http_body_util::BodyExt;
 use openraft::raft::TransferLeaderRequest;
-use proto::peer::{self as pb, peer_server::PeerServer, snapshot_chunk::Part};
+use proto::peer::{
+    self as pb, forward_request, forward_response::Failure, peer_server::PeerServer,
+    snapshot_chunk::Part,
+};
 use stdx::serve::{Accept, PeerInfo};
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
-use super::{link::MAX_MESSAGE_BYTES, requests};
+use super::{
+    deferred::{Deferred, Urgency},
+    link::MAX_MESSAGE_BYTES,
+    requests,
+};
 use crate::{
     adapter::Snapshot,
     components::Components,
@@ -138,11 +152,15 @@ impl pb::peer_server::Peer for Service {
         let from = self.check(&request)?;
         let detector = self.components.leader_silence.clone();
         detector.stream_started(from);
+        // Heartbeats have a stream of their own, and reads wait for their responses.
+        let is_replication = Arc::new(AtomicBool::new(false));
+        let has_entries = is_replication.clone();
         let requests = request.into_inner().scan((), move |(), message| {
             let request = message.ok().map(wire::to_append_request);
             std::future::ready(match request {
                 Some(Ok(request)) => {
                     detector.message_received(from);
+                    has_entries.fetch_or(!request.entries.is_empty(), Ordering::Relaxed);
                     Some(request)
                 }
                 Some(Err(error)) => {
@@ -154,9 +172,19 @@ impl pb::peer_server::Peer for Service {
         });
         let raft = &self.components.replica.raft;
         let results = raft.stream_append(self.until_ended(from, requests));
-        let responses =
-            results.map(|result| result.map(wire::append_response).map_err(unavailable));
-        Ok(Response::new(self.until_ended(from, responses)))
+        let mut reported = None;
+        let responses = results.map(move |result| {
+            let matched = result.as_ref().ok().and_then(|result| result.as_ref().ok().copied());
+            let is_known =
+                matched.is_some() && std::mem::replace(&mut reported, matched) == matched;
+            let response = result.map(wire::append_response).map_err(unavailable);
+            if is_known && is_replication.load(Ordering::Relaxed) {
+                Urgency::Later(response)
+            } else {
+                Urgency::Now(response)
+            }
+        });
+        Ok(Response::new(Deferred::new(self.until_ended(from, responses)).boxed()))
     }
 
     async fn vote(
@@ -257,10 +285,19 @@ impl pb::peer_server::Peer for Service {
             .scan((), |(), message| std::future::ready(message.ok()))
             .map(move |request| {
                 let components = components.clone();
-                async move { Ok(requests::serve(&components, request).await) }
+                let is_proposal =
+                    matches!(request.request, Some(forward_request::Request::Propose(_)));
+                async move {
+                    let response = requests::serve(&components, request).await;
+                    if is_proposal && response.failure() == Failure::None {
+                        Urgency::Later(Ok(response))
+                    } else {
+                        Urgency::Now(Ok(response))
+                    }
+                }
             })
             .buffer_unordered(MAX_CONCURRENT_REQUESTS);
-        Ok(Response::new(self.until_ended(from, responses)))
+        Ok(Response::new(Deferred::new(self.until_ended(from, responses)).boxed()))
     }
 }
 
