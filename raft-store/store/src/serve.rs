@@ -166,10 +166,9 @@ fn load(
 }
 
 /// A bound address and what it serves.
-#[derive(Clone)]
 struct Endpoint {
     handle: Handle,
-    routes: Routes,
+    routes: Arc<Routes>,
     serves: Serves,
 }
 
@@ -180,11 +179,16 @@ impl Endpoint {
         security: impl Into<Security>,
         shutdown: Shutdown,
     ) {
-        let service = move |peer, request| self.clone().respond(peer, request);
+        let endpoint = Arc::new(self);
+        let service = move |peer, request| endpoint.clone().respond(peer, request);
         stdx::serve::listen("client", listener, security, shutdown, service).await;
     }
 
-    async fn respond(self, peer: PeerInfo, request: Request<Incoming>) -> Response<Body> {
+    async fn respond(
+        self: Arc<Self>,
+        peer: PeerInfo,
+        request: Request<Incoming>,
+    ) -> Response<Body> {
         let kind = request.headers().get(CONTENT_TYPE).map(http::HeaderValue::as_bytes);
         let is_grpc = kind.is_some_and(|kind| kind.starts_with(b"application/grpc"));
         match (is_grpc, self.serves) {
@@ -197,7 +201,7 @@ impl Endpoint {
         }
     }
 
-    async fn serve_grpc(self, peer: PeerInfo, mut request: Request<Incoming>) -> Response<Body> {
+    async fn serve_grpc(&self, peer: PeerInfo, mut request: Request<Incoming>) -> Response<Body> {
         // Streams respond at once, so this measures unary calls.
         let (began, slow) = (Instant::now(), self.handle.inner.config.slow_call);
         let (remote, uri) = (peer.addr, request.uri().clone());
@@ -229,7 +233,7 @@ impl Endpoint {
             && common_name(&peer.certs).is_some_and(|name| !name.is_empty())
     }
 
-    async fn serve_http(self, peer: PeerInfo, request: Request<Incoming>) -> Response<Body> {
+    async fn serve_http(&self, peer: PeerInfo, request: Request<Incoming>) -> Response<Body> {
         let (mut head, body) = request.into_parts();
         gateway::rename(&mut head.uri);
         let cors = &self.handle.inner.config.cors;
@@ -246,7 +250,7 @@ impl Endpoint {
             Response::new(stdx::serve::empty())
         } else if request.uri().path().starts_with(gateway::PREFIX) {
             let limit = self.handle.inner.config.max_request_bytes * 2 + JSON_OVERHEAD;
-            Box::pin(gateway::respond(self.routes, peer, request, limit)).await
+            Box::pin(gateway::respond(self.routes.clone(), peer, request, limit)).await
         } else {
             plain::respond(&self.handle, &request).await
         };

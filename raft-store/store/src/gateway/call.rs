@@ -1,6 +1,6 @@
 //! Calls a gRPC service of this process with a JSON request, and converts the response to JSON.
 
-use std::{convert::Infallible, pin::Pin};
+use std::{convert::Infallible, pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt};
@@ -20,7 +20,7 @@ use crate::{grpc::Routes, memory_budget::MemoryPermit};
 const REQUEST_QUEUE: usize = 16;
 
 pub(super) struct Call {
-    pub(super) routes: Routes,
+    pub(super) routes: Arc<Routes>,
     pub(super) method: MethodDescriptor,
     pub(super) metadata: HeaderMap,
     pub(super) peer: PeerInfo,

@@ -11,6 +11,8 @@ mod protojson;
 mod routes;
 mod websocket;
 
+use std::sync::Arc;
+
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
     uri::PathAndQuery,
@@ -40,7 +42,7 @@ pub(crate) fn rename(uri: &mut Uri) {
 
 /// Serves a request below [`PREFIX`].
 pub(crate) async fn respond(
-    routes: Routes,
+    routes: Arc<Routes>,
     peer: PeerInfo,
     request: Request<Incoming>,
     limit: usize,

@@ -12,13 +12,17 @@ mod maintenance;
 mod range_stream;
 mod reflection;
 mod snapshot;
+mod unary;
 mod watch;
 mod watch_stream;
 
 use proto::{
     etcdserverpb::{
-        auth_server::AuthServer, cluster_server::ClusterServer, kv_server::KvServer,
-        lease_server::LeaseServer, maintenance_server::MaintenanceServer,
+        auth_server::AuthServer,
+        cluster_server::ClusterServer,
+        kv_server::{Kv as _, KvServer},
+        lease_server::LeaseServer,
+        maintenance_server::MaintenanceServer,
         watch_server::WatchServer,
     },
     health::health_server::HealthServer,
@@ -28,7 +32,7 @@ use proto::{
 use std::{collections::HashMap, convert::Infallible, sync::Arc};
 use stdx::serve::PeerInfo;
 use tonic::{Request, Status, body::Body, server::NamedService};
-use tower::{Service as _, ServiceExt as _, util::BoxCloneSyncService};
+use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
 use crate::{Error, Handle, auth::Caller};
 
@@ -43,30 +47,32 @@ const BEARER: &str = "Bearer ";
 /// Metadata field that marks requests of the JSON gateway; their certificates name no users.
 pub(crate) const GATEWAY_FIELD: &str = "grpcgateway-accept";
 
-pub(crate) fn routes(handle: &Handle) -> Result<Routes, Error> {
+pub(crate) fn routes(handle: &Handle) -> Result<Arc<Routes>, Error> {
     let limit = handle.inner.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES;
     let service = Service { handle: handle.clone() };
-    let kv = KvServer::new(service.clone()).max_decoding_message_size(limit);
-    let lease = LeaseServer::new(service.clone()).max_decoding_message_size(limit);
-    let watch = WatchServer::new(service.clone()).max_decoding_message_size(limit);
-    let mut others = OtherServices::default();
-    others.add(ClusterServer::new(service.clone()).max_decoding_message_size(limit));
-    others.add(MaintenanceServer::new(service.clone()).max_decoding_message_size(limit));
-    others.add(AuthServer::new(service.clone()).max_decoding_message_size(limit));
-    others.add(LockServer::new(service.clone()).max_decoding_message_size(limit));
-    others.add(ElectionServer::new(service.clone()).max_decoding_message_size(limit));
-    others.add(HealthServer::new(service));
-    reflection::add(&mut others)?;
-    Ok(Routes { kv, lease, watch, others: Arc::new(others) })
+    let mut routes = Routes { service: service.clone(), by_name: HashMap::new() };
+    routes.add(KvServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(LeaseServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(WatchServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(ClusterServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(MaintenanceServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(AuthServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(LockServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(ElectionServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(HealthServer::new(service));
+    reflection::add(&mut routes)?;
+    Ok(Arc::new(routes))
 }
 
 type AnyService = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
-/// Rarely called services, by name.
-#[derive(Default)]
-struct OtherServices(HashMap<&'static str, AnyService>);
+/// The services of a member.
+pub(crate) struct Routes {
+    service: Service,
+    by_name: HashMap<&'static str, AnyService>,
+}
 
-impl OtherServices {
+impl Routes {
     fn add<S>(&mut self, service: S)
     where
         S: tower::Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
@@ -77,37 +83,32 @@ impl OtherServices {
             + 'static,
         S::Future: Send + 'static,
     {
-        self.0.insert(S::NAME, BoxCloneSyncService::new(service));
+        self.by_name.insert(S::NAME, BoxCloneSyncService::new(service));
     }
-}
 
-/// The services of a member. Frequent ones are called without a boxed future.
-#[derive(Clone)]
-pub(crate) struct Routes {
-    kv: KvServer<Service>,
-    lease: LeaseServer<Service>,
-    watch: WatchServer<Service>,
-    others: Arc<OtherServices>,
-}
+    /// Dispatches a call to its method.
+    pub(crate) async fn call(&self, request: http::Request<Body>) -> http::Response<Body> {
+        let kv = &self.service;
+        let served = match request.uri().path() {
+            "/etcdserverpb.KV/Range" => unary::serve(request, |range| kv.range(range)).await,
+            "/etcdserverpb.KV/Put" => unary::serve(request, |put| kv.put(put)).await,
+            "/etcdserverpb.KV/Txn" => unary::serve(request, |txn| kv.txn(txn)).await,
+            _ => Err(Box::new(request)),
+        };
+        match served {
+            Ok(response) => response,
+            Err(request) => Box::pin(self.call_service(*request)).await,
+        }
+    }
 
-impl Routes {
-    /// Dispatches a call to its service.
-    pub(crate) async fn call(mut self, request: http::Request<Body>) -> http::Response<Body> {
+    async fn call_service(&self, request: http::Request<Body>) -> http::Response<Body> {
         let name = request.uri().path().trim_start_matches('/').split('/').next();
         let name = name.unwrap_or_default();
-        let result = match name {
-            <KvServer<Service> as NamedService>::NAME => self.kv.call(request).await,
-            <LeaseServer<Service> as NamedService>::NAME => self.lease.call(request).await,
-            <WatchServer<Service> as NamedService>::NAME => self.watch.call(request).await,
-            _ => match self.others.0.get(name).cloned() {
-                Some(service) => service.oneshot(request).await,
-                None => Ok(Status::unimplemented(format!("unknown service {name}")).into_http()),
-            },
+        let Some(service) = self.by_name.get(name).cloned() else {
+            return Status::unimplemented(format!("unknown service {name}")).into_http();
         };
-        match result {
-            Ok(response) => response,
-            Err(never) => match never {},
-        }
+        let Ok(response) = service.oneshot(request).await;
+        response
     }
 }
 

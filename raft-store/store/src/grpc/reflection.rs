@@ -3,7 +3,7 @@
 
 use tonic_reflection::server::Builder;
 
-use super::OtherServices;
+use super::Routes;
 use crate::Error;
 
 /// Listed services, besides reflection itself.
@@ -19,7 +19,7 @@ const SERVICES: &[&str] = &[
     "grpc.health.v1.Health",
 ];
 
-pub(super) fn add(services: &mut OtherServices) -> Result<(), Error> {
+pub(super) fn add(services: &mut Routes) -> Result<(), Error> {
     let builder = || {
         let builder = Builder::configure();
         let builder = builder.register_encoded_file_descriptor_set(proto::DESCRIPTORS);

@@ -230,12 +230,12 @@ impl Index {
         versions.at(revision).map(Found::from)
     }
 
-    /// The newest version of a key, tombstones included, and the key's shared bytes.
-    pub(crate) fn newest(&self, key: &[u8]) -> Option<(Bytes, Version)> {
+    /// The key's shared bytes, its newest version, and that version again unless it is a tombstone.
+    pub(crate) fn newest(&self, key: &[u8]) -> Option<(Bytes, Version, Option<Found>)> {
         let guard = epoch::pin();
         let entry = self.keys.get(key, &guard)?;
-        let version = entry.value().lock().newest?;
-        Some((entry.key().clone(), version))
+        let versions = entry.value().lock();
+        Some((entry.key().clone(), versions.newest?, versions.at(LATEST).map(Found::from)))
     }
 
     /// Visits the keys of a range that exist at a revision, in order. Each key is locked while it

@@ -50,8 +50,11 @@ struct Scan {
     failed: io::Result<()>,
 }
 
-/// Keys that are scanned on the calling task; longer scans would delay other tasks.
-const MAX_INLINE_KEYS: i64 = 1000;
+/// Work on the calling task, in keys that are counted. Longer scans would delay other tasks; shorter ones cost less
+/// than handing those to another thread.
+const MAX_INLINE_WORK: usize = 10_000;
+/// Work for a key that is returned.
+const WORK_PER_ITEM: usize = 10;
 /// Versions per read of many values from disk.
 const MULTI_GET_KEYS: usize = 512;
 
@@ -105,27 +108,28 @@ impl View<'_> {
             _ => usize::MAX,
         };
         let mut scan = Scan { wanted, counts, count: 0, items: Vec::new(), failed: Ok(()) };
-        match self.scan_keys(&mut scan, &request.key, &request.range_end, MAX_INLINE_KEYS, memory) {
+        match self.scan_keys(&mut scan, &request.key, &request.range_end, MAX_INLINE_WORK, memory) {
             None => self.respond(request, scan, memory),
             Some(next) => stdx::task::in_place(|| {
-                self.scan_keys(&mut scan, &next, &request.range_end, i64::MAX, memory);
+                self.scan_keys(&mut scan, &next, &request.range_end, usize::MAX, memory);
                 self.respond(request, scan, memory)
             }),
         }
     }
 
-    /// Scans up to `most` keys of a range; returns the key to continue at, if there are more.
+    /// Scans a range with a limit of work; returns the key to continue at, if it reaches the limit.
     fn scan_keys(
         &self,
         to: &mut Scan,
         key: &[u8],
         end: &[u8],
-        most: i64,
+        max_work: usize,
         memory: &mut MemoryReservation,
     ) -> Option<Vec<u8>> {
-        let mut next = None;
+        let (mut next, mut work) = (None, 0);
         self.state.index.visit(KeyRange::new(key, end), self.at, |key, found| {
             to.count += 1;
+            work += if to.items.len() < to.wanted { WORK_PER_ITEM } else { 1 };
             if to.items.len() < to.wanted {
                 to.failed = memory.try_grow(key.len() + KEY_OVERHEAD_BYTES);
                 if to.failed.is_err() {
@@ -136,7 +140,7 @@ impl View<'_> {
             if !to.counts && to.items.len() >= to.wanted {
                 return ControlFlow::Break(());
             }
-            if to.count < most || end.is_empty() {
+            if work < max_work || end.is_empty() {
                 return ControlFlow::Continue(());
             }
             next = Some([key, &[0][..]].concat());

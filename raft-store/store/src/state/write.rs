@@ -134,8 +134,8 @@ impl<'a> Writer<'a> {
     pub(crate) fn put(&mut self, request: PutRequest) -> Result<PutResponse, Failure> {
         self.check_put(&request)?;
         let newest = self.state.index.newest(&request.key);
-        let found = self.view().get(&request.key);
-        let old = found.as_ref().map(|found| self.value(found)).transpose()?;
+        let found = newest.as_ref().and_then(|(.., found)| found.as_ref());
+        let old = found.map(|found| self.value(found)).transpose()?;
         let lease = match &old {
             Some(old) if request.ignore_lease => old.lease,
             _ => request.lease,
@@ -144,9 +144,9 @@ impl<'a> Writer<'a> {
             Some(old) if request.ignore_value => old.value.clone(),
             _ => request.value,
         };
-        let rev = self.next_rev(newest.as_ref().map(|(_, version)| version.rev))?;
+        let rev = self.next_rev(newest.as_ref().map(|(_, version, _)| version.rev))?;
         let kv = KeyValue {
-            key: newest.map_or_else(|| Bytes::copy_from_slice(&request.key), |(key, _)| key),
+            key: newest.map_or_else(|| Bytes::copy_from_slice(&request.key), |(key, ..)| key),
             create_revision: old.as_ref().map_or(rev.main, |old| old.create_revision),
             mod_revision: rev.main,
             version: old.as_ref().map_or(1, |old| old.version + 1),
