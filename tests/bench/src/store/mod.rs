@@ -63,6 +63,12 @@ const LOADS: &[Load] = &[
         args: &["range", "foo", "--total=20000"],
     },
     Load {
+        name: "range, linearizable, 1000 clients",
+        clients: 1000,
+        connections: 100,
+        args: &["range", "foo", "--total=20000"],
+    },
+    Load {
         name: "range, serializable, 100 clients",
         clients: 100,
         connections: 10,
