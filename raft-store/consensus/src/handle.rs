@@ -40,7 +40,7 @@ impl Handle {
     }
 
     /// Appends an entry to the log, through the current leader, and waits until the leader has
-    /// applied it and has reported that, up to 20 ms later. Takes up to [`PROPOSE_TIMEOUT`],
+    /// applied it. Another member learns that up to 20 ms later. Takes up to [`PROPOSE_TIMEOUT`],
     /// elections included.
     ///
     /// The result comes from the local state machine, when it applies the entry. That may be before

@@ -4,13 +4,14 @@
 //! votes and other small requests use a second connection, and snapshots a third, so that none of
 //! them waits behind another.
 
+pub(crate) mod confirmations;
 pub(crate) mod connector;
 mod deferred;
 pub(crate) mod link;
 mod requests;
 pub(crate) mod service;
 
-use std::{future::Future, io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
@@ -20,10 +21,11 @@ use openraft::{
         Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
     },
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 use proto::peer as pb;
 use stdx::backoff;
 use tokio::{
@@ -39,6 +41,7 @@ use crate::{
     types::{Node, TypeConfig, Vote},
     wire,
 };
+use confirmations::Sent;
 use link::{ConnectionKind, Link, Links};
 
 /// Time to open a stream, including a new connection.
@@ -137,23 +140,56 @@ impl NetStreamAppend<TypeConfig> for Network {
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, _>);
             };
-            let input = futures::stream::iter([first]).chain(input).map(wire::append_request);
+            let unanswered = Unanswered::new(&self.links, self.first.id);
+            let sent = unanswered.clone();
+            let input = futures::stream::iter([first]).chain(input);
+            let input = input.inspect(move |request| sent.add(request)).map(wire::append_request);
+            let answer = move |response: &Rpc<_>| unanswered.answer(response);
             if self.kind == ConnectionKind::Control {
                 let heartbeats =
                     futures::stream::unfold((self, input), |(network, mut input)| async {
                         let response = network.send_heartbeat(input.next().await?).await;
                         Some((response, (network, input)))
                     });
-                return Ok(Box::pin(heartbeats) as BoxStream<'s, _>);
+                return Ok(Box::pin(heartbeats.inspect(answer)) as BoxStream<'s, _>);
             }
             let limit = option.soft_ttl().max(STREAM_OPEN_TIMEOUT);
-            let responses = self.open(input, limit).await?.map(append_result);
+            let responses = self.open(input, limit).await?.map(append_result).inspect(answer);
             Ok(Box::pin(responses) as BoxStream<'s, _>)
         })
     }
 }
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
+
+/// The requests of a stream that have no response yet.
+#[derive(Clone)]
+struct Unanswered {
+    links: Arc<Links>,
+    member: u64,
+    requests: Arc<Mutex<VecDeque<Sent>>>,
+}
+
+impl Unanswered {
+    fn new(links: &Arc<Links>, member: u64) -> Self {
+        Self { links: links.clone(), member, requests: Arc::default() }
+    }
+
+    fn add(&self, request: &AppendEntriesRequest<TypeConfig>) {
+        let number = self.links.confirmations.next_number();
+        self.requests.lock().push_back(Sent { term: request.vote.leader_id.term, number });
+    }
+
+    /// Matches a response to the oldest request. A conflict of logs confirms the leader, too.
+    fn answer(&self, response: &Rpc<StreamAppendResult<TypeConfig>>) {
+        let request = self.requests.lock().pop_front();
+        if let (Some(request), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) =
+            (request, response)
+        {
+            self.links.confirmations.record(self.member, request);
+        }
+    }
+}
 
 fn append_result(
     response: Result<pb::AppendResponse, tonic::Status>,

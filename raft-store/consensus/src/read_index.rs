@@ -12,15 +12,24 @@ use openraft::{ReadPolicy, errors::RaftError};
 use proto::peer::forward_request::Request;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::Instant,
+    time::{Instant, timeout},
 };
 
-use crate::{Error, leader_client::LeaderClient, leadership::Leader, replica::Replica};
+use crate::{
+    Error,
+    leader_client::LeaderClient,
+    leadership::Leader,
+    net::{confirmations::Sent, link::Links},
+    replica::Replica,
+};
 
 /// Reads that may wait for the next round.
 const MAX_WAITING_READS: usize = 16 << 10;
 /// Time for a round, elections included.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time for [exact confirmations](crate::net::confirmations) that are missing after openraft's.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Receives the index of a round, or `None` when no leader was found.
 pub(crate) type Waiter = oneshot::Sender<Option<u64>>;
@@ -28,6 +37,7 @@ pub(crate) type Waiter = oneshot::Sender<Option<u64>>;
 /// Determines read indexes.
 pub(crate) struct ReadIndexes {
     replica: Arc<Replica>,
+    links: Arc<Links>,
     leader_client: Arc<LeaderClient>,
     queue: mpsc::Sender<Waiter>,
 }
@@ -36,10 +46,11 @@ impl ReadIndexes {
     /// Returns the reads that wait for [`run_rounds`](Self::run_rounds), too.
     pub(crate) fn new(
         replica: Arc<Replica>,
+        links: Arc<Links>,
         leader_client: Arc<LeaderClient>,
     ) -> (Self, mpsc::Receiver<Waiter>) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_READS);
-        (Self { replica, leader_client, queue }, waiting)
+        (Self { replica, links, leader_client, queue }, waiting)
     }
 
     /// Returns the index that must be applied before a read that begins now.
@@ -98,11 +109,18 @@ impl ReadIndexes {
 
     /// As the leader, confirms leadership with a majority. Returns the index committed by then.
     pub(crate) async fn confirm_leadership(&self) -> Result<u64, Error> {
-        match self.replica.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((read, _)) => Ok(read.index()),
-            Err(RaftError::APIError(_)) => Err(Error::NotLeader),
-            Err(RaftError::Fatal(_)) => Err(Error::Stopped),
-        }
+        let confirmations = &self.links.confirmations;
+        let number = confirmations.next_number();
+        let read = match self.replica.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
+            Ok((read, _)) => read,
+            Err(RaftError::APIError(_)) => return Err(Error::NotLeader),
+            Err(RaftError::Fatal(_)) => return Err(Error::Stopped),
+        };
+        let since = Sent { term: read.committed_leader_id().term, number };
+        let membership = self.replica.membership();
+        let confirmed = confirmations.wait(self.replica.id, membership.get_joint_config(), since);
+        timeout(CONFIRMATION_TIMEOUT, confirmed).await.map_err(|_| Error::NotLeader)?;
+        Ok(read.index())
     }
 }
 

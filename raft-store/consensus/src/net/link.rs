@@ -15,7 +15,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use super::{Client, connector::Connector};
+use super::{Client, confirmations::Confirmations, connector::Connector};
 use crate::{Network, identity::Identity};
 
 /// Id of the cluster that the request is for; 0 if the sender does not know it yet.
@@ -86,6 +86,7 @@ pub(crate) struct Links {
     tls: Option<Arc<rustls::ClientConfig>>,
     network: Option<Arc<dyn Network>>,
     links: Mutex<HashMap<u64, Arc<Link>>>,
+    pub(crate) confirmations: Confirmations,
 }
 
 impl Links {
@@ -94,7 +95,13 @@ impl Links {
         tls: Option<Arc<rustls::ClientConfig>>,
         network: Option<Arc<dyn Network>>,
     ) -> Self {
-        Self { identity, tls, network, links: Mutex::default() }
+        Self {
+            identity,
+            tls,
+            network,
+            links: Mutex::default(),
+            confirmations: Confirmations::default(),
+        }
     }
 
     /// Returns the connections to a member: new ones if its URLs have changed.

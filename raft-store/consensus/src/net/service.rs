@@ -152,7 +152,7 @@ impl pb::peer_server::Peer for Service {
         let from = self.check(&request)?;
         let detector = self.components.leader_silence.clone();
         detector.stream_started(from);
-        // Heartbeats have a stream of their own, and reads wait for their responses.
+        // Reads wait for the responses to heartbeats, whose stream never carries entries.
         let is_replication = Arc::new(AtomicBool::new(false));
         let has_entries = is_replication.clone();
         let requests = request.into_inner().scan((), move |(), message| {
