@@ -1,7 +1,7 @@
 //! Serves the usual unary call, whose message arrives in one frame, without tonic's codec.
 //!
 //! That codec is made for streams: each call gets two buffers of 8 KiB and several large futures, which cost more than
-//! a small read. Any other request, such as a large or malformed one, is left to tonic with its body complete.
+//! a small read. A request with another first frame, such as a large or malformed one, is left to tonic.
 
 use std::convert::Infallible;
 
@@ -41,9 +41,12 @@ where
     drop(first);
     // A call that its client cancels before the end has no effect.
     while let Some(frame) = body.frame().await {
-        if let Err(status) = frame {
-            return Ok(status.into_http());
-        }
+        let status = match frame {
+            Ok(frame) if frame.data_ref().is_none_or(Bytes::is_empty) => continue,
+            Ok(_) => Status::internal("a unary call has more than one message"),
+            Err(status) => status,
+        };
+        return Ok(status.into_http());
     }
     let metadata = MetadataMap::from_headers(head.headers);
     let response = method(Request::from_parts(metadata, head.extensions, message)).await;
@@ -102,6 +105,13 @@ mod tests {
         let response = echo(&[FRAME, b""]).await.unwrap().into_body().collect().await.unwrap();
         assert_eq!(response.trailers().unwrap()["grpc-status"], "0");
         assert_eq!(response.to_bytes(), FRAME);
+    }
+
+    #[tokio::test]
+    async fn a_second_message_is_rejected() {
+        let response = echo(&[FRAME, FRAME]).await.unwrap();
+        let status = Status::from_header_map(response.headers()).unwrap();
+        assert_eq!(status.code(), tonic::Code::Internal);
     }
 
     #[tokio::test]
