@@ -14,6 +14,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(&files, ["protos"])?;
     // The descriptors have etcd's field names, where Rust has others.
     let mut named = descriptors.clone();
+    // Comments and their places would be most of the memory of the decoded descriptors.
+    named.file.iter_mut().for_each(|file| file.source_code_info = None);
     let messages = named.file.iter_mut().flat_map(|file| file.message_type.iter_mut());
     for field in messages.flat_map(|message| message.field.iter_mut()) {
         if let Some(name) = field.json_name.as_ref().filter(|name| name.ends_with("URLs")) {
