@@ -65,6 +65,11 @@ impl Group {
         Ok(())
     }
 
+    /// Processor time of each member since its start, in microseconds.
+    pub(crate) fn processor_micros(&self) -> Result<Vec<u64>> {
+        (0..MEMBERS).map(|at| Ok(Usage::of([self.0.pid(at)?])?.processor_micros)).collect()
+    }
+
     /// Measures the resource usage of all members since their start.
     pub(crate) fn usage(&self) -> Result<Usage> {
         Usage::of((0..MEMBERS).map(|at| self.0.pid(at)).collect::<Result<Vec<_>>>()?)

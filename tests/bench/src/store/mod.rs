@@ -116,6 +116,8 @@ struct Figures {
     written: f64,
     /// CPU time of the load generator per request, in microseconds.
     load: f64,
+    /// Share of the busiest member in the members' CPU time.
+    busiest: f64,
 }
 
 /// Runs all loads, on the disk of the temporary directory and in memory.
@@ -192,10 +194,13 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
 /// Runs one load.
 async fn drive(tools: &Path, group: &Group, load: &Load) -> Result<Figures> {
     let before = group.usage()?;
+    let members_before = group.processor_micros()?;
     let load_before = load_processor()?;
     let Told { rate, total, p99 } = benchmark(tools, group, load).await?;
     let after = group.usage()?;
     let load_time = (load_processor()? - load_before).as_secs_f64() * 1e6;
+    let members = group.processor_micros()?.into_iter().zip(members_before);
+    let members: Vec<u64> = members.map(|(after, before)| after - before).collect();
     let requests = rate * total;
     let each = |of: fn(&Usage) -> u64| (of(&after) - of(&before)) as f64 / requests;
     Ok(Figures {
@@ -204,6 +209,8 @@ async fn drive(tools: &Path, group: &Group, load: &Load) -> Result<Figures> {
         processor: each(|usage| usage.processor_micros),
         written: each(|usage| usage.written),
         load: load_time / requests,
+        busiest: members.iter().max().map_or(0.0, |most| *most as f64)
+            / members.iter().sum::<u64>() as f64,
     })
 }
 
@@ -248,12 +255,12 @@ fn load_processor() -> Result<Duration> {
     Ok(Duration::from_micros(micros.unsigned_abs()))
 }
 
-/// Prints medians with their ratios to etcd's; better is above 1 for the rate, below 1 for the others. The last
-/// column is the highest possible ratio of rates: that of a store without any CPU time, as the load generator uses
-/// the same processors.
+/// Prints medians with their ratios to etcd's; better is above 1 for the rate, below 1 for the others. `limit` is
+/// the highest possible ratio of rates: that of a store without any CPU time, as the load generator uses the same
+/// processors. `busiest` is the share of one of our members in the CPU time of all.
 fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
     println!(
-        "{:<34}{:>9}{:>9}{:>7}  {:>9}{:>9}{:>7}  {:>8}{:>8}{:>7}  {:>8}{:>8}{:>7}  {:>6}",
+        "{:<38}{:>9}{:>9}{:>7}  {:>9}{:>9}{:>7}  {:>8}{:>8}{:>7}  {:>8}{:>8}{:>7}  {:>6}{:>8}",
         "medians of 5",
         "ours/s",
         "etcd/s",
@@ -267,7 +274,8 @@ fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
         "B/req",
         "etcd",
         "ratio",
-        "limit"
+        "limit",
+        "busiest"
     );
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     for (at, load) in LOADS.iter().enumerate() {
@@ -277,7 +285,7 @@ fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
         let median = |name: &str, of| middle(values(name, of));
         let columns: [fn(&Figures) -> f64; 4] =
             [|f| f.rate, |f| f.p99, |f| f.processor, |f| f.written];
-        print!("{:<34}", load.name);
+        print!("{:<38}", load.name);
         for (width, of) in [9, 9, 8, 8].into_iter().zip(columns) {
             let (ours, theirs) = (median("trireme", of), median("etcd", of));
             let pairs = values("trireme", of).into_iter().zip(values("etcd", of));
@@ -290,7 +298,7 @@ fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
             processors as f64 * 1e6 / median("trireme", |f| f.load) / median("etcd", |f| f.rate);
         // A single client is limited by latency rather than CPU time.
         let limit = if load.clients > 1 { format!("{limit:.2}") } else { "-".into() };
-        println!("{limit:>6}");
+        println!("{limit:>6}{:>8.2}", median("trireme", |f| f.busiest));
     }
 }
 
