@@ -1,19 +1,23 @@
 //! Production set-up: five isolated machines form a cluster from the Debian package, and a PostgreSQL database runs on
-//! it while machines lose power, are partitioned, replaced and upgraded.
+//! it while machines lose power, are partitioned, replaced and upgraded. The tests take turns on one such site, in any
+//! order: each leaves three masters and two nodes.
 
 #![allow(clippy::print_stdout, reason = "it prints figures")]
 
 use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
 use harness::registry::{Registry, debian};
 use harness::site::{Machine, Site};
 use harness::{binary, repository_file, until, until_some};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use suite::machines::{form_cluster, kubectl, object};
 use suite::namespace::is_ready;
 use tokio::process::Command;
+use tokio::sync::Mutex;
 
 /// Name of the database image, with its registry.
 const IMAGE: &str = "10.77.1.50:5000/postgres:15";
@@ -92,53 +96,171 @@ fn seconds(start: Instant) -> String {
     format!("{:.2} s", start.elapsed().as_secs_f64())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_machines_run_a_database_through_failures_and_an_upgrade() -> Result<()> {
-    let site = Site::new().await?;
-    let images = site.machine("images", 1, 50).await?;
-    let registry = Registry::on(&images).await?;
-    let image = debian(&images.dir.join("tmp/image"), &["postgresql"]).await?;
-    registry.put("postgres", Some("15"), &image)?;
-    drop(image);
-    let deb = package("0.1.0").await?;
-    let machines = form_machines(&site, &deb).await?;
-    let [m1, m2, m3, n4, n5] = &machines[..] else { anyhow::bail!("five machines") };
-    let begun = start_database(m1).await?;
+/// A cluster with the database and its writer. Fields are dropped in their order.
+struct Installation {
+    masters: Vec<Machine>,
+    database_node: Machine,
+    writer_node: Machine,
+    /// The package that the machines have installed.
+    package: PathBuf,
+    /// Whether every scenario that has begun has passed.
+    is_intact: bool,
+    _registry: (Registry, Machine),
+    site: Site,
+}
 
-    // The leader's machine loses power.
-    let first = leader(m2).await?;
-    let dead = machines.iter().find(|machine| machine.name == first).context("a master")?;
-    dead.kill()?;
-    let masters: Vec<&Machine> = [m1, m2, m3].into_iter().filter(|one| one.name != first).collect();
-    let master = masters[0];
-    until_writes(master).await?;
-    println!(
-        "after the power loss of {first}: longest pause of the writer {} ms",
-        longest_pause(&written(master).await?.0[begun..])
-    );
+impl Installation {
+    async fn start() -> Result<Self> {
+        let site = Site::new().await?;
+        let images = site.machine("images", 1, 50).await?;
+        let registry = Registry::on(&images).await?;
+        let image = debian(&images.dir.join("tmp/image"), &["postgresql"]).await?;
+        registry.put("postgres", Some("15"), &image)?;
+        drop(image);
+        let package = package("0.1.0").await?;
+        let mut masters = form_machines(&site, &package).await?;
+        let (writer_node, database_node) = masters.pop().zip(masters.pop()).context("two nodes")?;
+        start_database(&masters[0]).await?;
+        let _registry = (registry, images);
+        Ok(Self { masters, database_node, writer_node, package, is_intact: true, _registry, site })
+    }
 
-    // A second one loses its network for a second.
-    masters[1].set_cable(false).await?;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    masters[1].set_cable(true).await?;
-    until_writes(master).await?;
+    fn master(&self) -> &Machine {
+        &self.masters[0]
+    }
+}
 
-    cut_off(n4, master).await?;
-    let new = replace(&site, &deb, master, &first).await?;
-    let failures = written(master).await?.1.len();
-    upgrade(masters.iter().copied().chain([&new, n4, n5]), &new).await?;
-    let (stored, failed) = written(&new).await?;
-    let events = kubectl(&new, "get events").await?;
-    assert_eq!(failed[failures..], [""; 0], "writes failed during the upgrade\n{events}");
-    println!(
-        "{} rows, longest pause of the writer {} ms",
-        stored.len(),
-        longest_pause(&stored[begun..])
-    );
-    check_rows(&new, &stored).await?;
-    n5.run("trireme uninstall --yes").await?;
-    assert_eq!(n5.run("ls -A /var/lib/trireme").await?, "");
+/// Runs a scenario alone on the shared installation, then checks that the writer writes and no row is lost. The last
+/// scenario also checks that a node with a running Pod can be uninstalled.
+async fn take_turn(scenario: impl AsyncFnOnce(&mut Installation) -> Result<()>) -> Result<()> {
+    static RUNNING: Mutex<Weak<Mutex<Installation>>> = Mutex::const_new(Weak::new());
+    let mut running = RUNNING.lock().await;
+    let shared = match running.upgrade() {
+        Some(shared) => shared,
+        None => Arc::new(Mutex::new(Installation::start().await?)),
+    };
+    *running = Arc::downgrade(&shared);
+    drop(running);
+
+    let mut installation = shared.lock().await;
+    ensure!(std::mem::take(&mut installation.is_intact), "an earlier scenario has failed");
+    scenario(&mut installation).await?;
+    until_writes(installation.master()).await?;
+    check_rows(installation.master()).await?;
+    installation.is_intact = true;
+    drop(installation);
+
+    if let Some(last) = Arc::into_inner(shared).map(Mutex::into_inner) {
+        last.writer_node.run("trireme uninstall --yes").await?;
+        assert_eq!(last.writer_node.run("ls -A /var/lib/trireme").await?, "");
+    }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn database_keeps_its_rows_when_its_pod_is_deleted() -> Result<()> {
+    take_turn(async |installation| {
+        let master = installation.master();
+        let first_pod = object(master, "pod db-0").await?["metadata"]["uid"].clone();
+        kubectl(master, "delete pod db-0").await?;
+        let start = Instant::now();
+        until("the database is ready again", || async {
+            let pod = object(master, "pod db-0").await.unwrap_or_default();
+            pod["metadata"]["uid"] != first_pod && are_ready(master, "db", 1).await
+        })
+        .await;
+        println!("database ready again, its image there: {}", seconds(start));
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leading_master_loses_power_and_is_replaced() -> Result<()> {
+    take_turn(async |installation| {
+        let begun = written(installation.master()).await?.0.len() - 1;
+        let name = leader(installation.master()).await?;
+        let at = installation.masters.iter().position(|master| master.name == name);
+        installation.masters.remove(at.context("the leader is a master")?).kill()?;
+        let master = installation.master();
+        until_writes(master).await?;
+        let pause = longest_pause(&written(master).await?.0[begun..]);
+        println!("after the power loss of {name}: longest pause of the writer {pause} ms");
+        let new = replace(&installation.site, &installation.package, master, &name).await?;
+        installation.masters.push(new);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_recovers_from_a_second_without_a_majority() -> Result<()> {
+    take_turn(async |installation| {
+        let others = &installation.masters[1..];
+        try_join_all(others.iter().map(|master| master.set_cable(false))).await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        try_join_all(others.iter().map(|master| master.set_cable(true))).await?;
+        for master in &installation.masters {
+            until("the master reads from the store", || are_ready(master, "db", 1)).await;
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn database_returns_after_its_node_was_cut_off() -> Result<()> {
+    take_turn(async |installation| {
+        let (node, master) = (&installation.database_node, installation.master());
+        let name = format!("node {}", node.name);
+        for is_plugged in [false, true] {
+            node.set_cable(is_plugged).await?;
+            until(&format!("{name} is ready: {is_plugged}"), || async {
+                object(master, &name).await.is_ok_and(|found| is_ready(&found) == is_plugged)
+            })
+            .await;
+        }
+        until("the database is ready", || are_ready(master, "db", 1)).await;
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_fails_while_all_machines_are_upgraded() -> Result<()> {
+    take_turn(async |installation| {
+        installation.package = package("0.1.1").await?;
+        let master = installation.master();
+        let failures = written(master).await?.1.len();
+        let nodes = [&installation.database_node, &installation.writer_node];
+        for machine in installation.masters.iter().chain(nodes) {
+            install(machine, &installation.package).await?;
+            until(&format!("{} is ready again", machine.name), || async {
+                let node = object(master, &format!("node {}", machine.name)).await;
+                is_ready(&node.unwrap_or_default())
+            })
+            .await;
+            until_writes(master).await?;
+        }
+        let events = kubectl(master, "get events").await?;
+        assert_eq!(written(master).await?.1[failures..], [""; 0], "failed writes\n{events}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_job_dumps_the_database() -> Result<()> {
+    take_turn(async |installation| {
+        let master = installation.master();
+        kubectl(master, "create job now --from=cronjob/dump").await?;
+        until("the dump is made", || async {
+            object(master, "job now").await.unwrap_or_default()["status"]["succeeded"] == 1
+        })
+        .await;
+        Ok(())
+    })
+    .await
 }
 
 /// Forms a cluster of three masters and two nodes, the last one behind a router.
@@ -157,39 +279,15 @@ async fn form_machines(site: &Site, deb: &Path) -> Result<Vec<Machine>> {
     Ok(machines)
 }
 
-/// Starts the database and its writer; returns the number of rows that were stored by then.
-async fn start_database(m1: &Machine) -> Result<usize> {
+/// Starts the database and its writer.
+async fn start_database(m1: &Machine) -> Result<()> {
     let apply = "kubectl --kubeconfig /var/lib/trireme/admin.conf apply -f -";
     m1.pipe(apply, &MANIFEST.replace("IMAGE", IMAGE)).await?;
     let start = Instant::now();
     until("the database is ready", || are_ready(m1, "db", 1)).await;
     println!("database ready, its image pulled: {}", seconds(start));
-    let first_pod = object(m1, "pod db-0").await?["metadata"]["uid"].clone();
-    kubectl(m1, "delete pod db-0").await?;
-    let start = Instant::now();
-    until("the database is ready again", || async {
-        let uid = object(m1, "pod db-0").await.unwrap_or_default()["metadata"]["uid"].clone();
-        uid != first_pod && are_ready(m1, "db", 1).await
-    })
-    .await;
-    println!("database ready again, its image there: {}", seconds(start));
     until("the writer runs", || are_ready(m1, "writer", 1)).await;
-    until_writes(m1).await?;
-    Ok(written(m1).await?.0.len())
-}
-
-/// Cuts off the database's node until the cluster misses it.
-async fn cut_off(node: &Machine, master: &Machine) -> Result<()> {
-    let name = format!("node {}", node.name);
-    for is_plugged in [false, true] {
-        node.set_cable(is_plugged).await?;
-        until(&format!("{name} is ready: {is_plugged}"), || async {
-            object(master, &name).await.is_ok_and(|found| is_ready(&found) == is_plugged)
-        })
-        .await;
-    }
-    until("the database is ready", || are_ready(master, "db", 1)).await;
-    until_writes(master).await
+    until_writes(m1).await
 }
 
 /// Replaces a dead master by a new machine.
@@ -212,34 +310,14 @@ async fn replace(site: &Site, deb: &Path, master: &Machine, dead: &str) -> Resul
     Ok(new)
 }
 
-/// Upgrades one machine after the other while the writer runs.
-async fn upgrade(machines: impl Iterator<Item = &Machine>, master: &Machine) -> Result<()> {
-    let newer = package("0.1.1").await?;
-    for machine in machines {
-        install(machine, &newer).await?;
-        until(&format!("{} is ready again", machine.name), || async {
-            let node = object(master, &format!("node {}", machine.name)).await.unwrap_or_default();
-            is_ready(&node)
-        })
-        .await;
-        until_writes(master).await?;
-    }
-    Ok(())
-}
-
-/// Checks that every acknowledged row is in the database, and that the backup CronJob works.
-async fn check_rows(master: &Machine, stored: &[(u64, u64)]) -> Result<()> {
+/// Checks that every acknowledged row is in the database.
+async fn check_rows(master: &Machine) -> Result<()> {
+    let (stored, _) = written(master).await?;
     let select = "exec db-0 -- psql -h 127.0.0.1 -U postgres -qAt -c 'select n from t'";
     let rows = kubectl(master, select).await?;
     let rows: BTreeSet<u64> = rows.lines().filter_map(|line| line.parse().ok()).collect();
     let lost = stored.iter().filter(|(number, _)| !rows.contains(number)).count();
     assert_eq!(lost, 0, "of {} acknowledged rows", stored.len());
-    kubectl(master, "create job now --from=cronjob/dump").await?;
-    until("the dump is made", || async {
-        let job = object(master, "job now").await.unwrap_or_default();
-        job["status"]["succeeded"] == 1
-    })
-    .await;
     Ok(())
 }
 

@@ -105,8 +105,9 @@ impl Registry {
             log.push_str(&line);
             log.push('\n');
         };
-        // The registry blocks when its stderr is not read.
-        tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
+        // The registry blocks when its stderr is not read. In a thread: it may outlive this test's runtime.
+        let mut stderr = std::fs::File::from(lines.into_inner().into_inner().into_owned_fd()?);
+        std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
         Ok(Self { address, dir: dir.to_owned(), _process: process })
     }
 
