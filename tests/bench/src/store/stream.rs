@@ -1,10 +1,25 @@
-//! A million keys, written in transactions of a hundred, and read as one stream.
+//! Stores with many keys: the memory of 80,000, and a million that are read as one stream.
 
 use anyhow::Result;
 use std::path::Path;
 
 use super::group::{Group, Rival};
 use super::{Load, benchmark};
+
+/// Puts of distinct keys, with values of 256 bytes.
+const KEYS: Load = Load {
+    name: "80,000 keys",
+    clients: 100,
+    connections: 10,
+    args: &[
+        "put",
+        "--key-size=16",
+        "--val-size=256",
+        "--sequential-keys",
+        "--key-space-size=80000",
+        "--total=80000",
+    ],
+};
 
 /// Transactions of a hundred keys each, with values of 64 bytes.
 const FILL: Load = Load {
@@ -29,8 +44,14 @@ const STREAM: Load = Load {
     args: &["range", "--prefix", "--stream", "--total=3"],
 };
 
-/// Measures both stores once and prints a line for each.
+/// Measures both stores once and prints the results.
 pub(super) async fn measure(tools: &Path, rivals: [&Rival; 2], root: &Path) -> Result<()> {
+    for rival in rivals {
+        let group = Group::start(rival, root).await?;
+        benchmark(tools, &group, &KEYS).await?;
+        let memory = crate::figures::megabytes(group.usage()?.memory);
+        println!("memory of three members with {}, {}: {memory}", KEYS.name, rival.name);
+    }
     for rival in rivals {
         let group = Group::start(rival, root).await?;
         let fill = benchmark(tools, &group, &FILL).await?;
