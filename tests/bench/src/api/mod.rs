@@ -6,6 +6,9 @@ mod load;
 pub(crate) mod server;
 
 use anyhow::{Result, bail};
+use client::Client;
+use std::ops::Range;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::{sync::mpsc::UnboundedReceiver, task::JoinSet};
 
@@ -17,6 +20,8 @@ use server::Server;
 const QUIET: Duration = Duration::from_secs(20);
 /// Clients, each with a connection of its own.
 const CLIENTS: usize = 4;
+/// Parts of a load, after each of which the other server has its turn: the machine's speed varies within seconds.
+const TURNS: usize = 10;
 /// Numbers of watches of one Pod.
 const WATCHES: [usize; 2] = [1000, 10_000];
 
@@ -29,70 +34,109 @@ struct Results {
 
 /// Runs the benchmark and prints its table.
 pub(crate) async fn run() -> Result<()> {
-    compare(measure).await
+    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
+    let mut servers = vec![ours(root.path()).await?];
+    servers.extend(theirs(root.path()).await?);
+    print(&measure(servers).await?);
+    Ok(())
 }
 
 /// Runs the benchmark of large lists and prints its table.
 pub(crate) async fn run_lists() -> Result<()> {
-    compare(lists::measure).await
+    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
+    let mut results = vec![lists::measure(ours(root.path()).await?).await?];
+    if let Some(server) = theirs(root.path()).await? {
+        results.push(lists::measure(server).await?);
+    }
+    print(&results);
+    Ok(())
 }
 
-async fn compare(measure: impl AsyncFn(Server) -> Result<Results>) -> Result<()> {
+async fn ours(root: &Path) -> Result<Server> {
+    Server::ours(&root.join("ours"), &[]).await
+}
+
+/// Starts kube-apiserver and etcd, unless they are left out.
+async fn theirs(root: &Path) -> Result<Option<Server>> {
+    if crate::is_alone() {
+        return Ok(None);
+    }
     let programs = [program("etcd")?, program("kube-apiserver")?];
-    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
-    let ours = measure(Server::ours(&root.path().join("ours"), &[]).await?).await?;
-    let theirs = match crate::is_alone() {
-        true => Results::default(),
-        false => measure(Server::theirs(&root.path().join("theirs"), &programs).await?).await?,
-    };
+    Server::theirs(&root.join("theirs"), &programs).await.map(Some)
+}
+
+/// Prints our results beside theirs.
+fn print(results: &[Results]) {
     println!("{:<58} {:>12} {:>12} {:>7}", "", "trireme", "kube + etcd", "share");
-    for (at, (name, ours, unit)) in ours.all.iter().enumerate() {
-        let theirs = theirs.all.get(at).map_or(f64::NAN, |(_, value, _)| *value);
+    for (at, (name, ours, unit)) in results[0].all.iter().enumerate() {
+        let theirs = results.get(1).map_or(f64::NAN, |theirs| theirs.all[at].1);
         println!("{name:<58} {ours:>9.1} {unit} {theirs:>9.1} {unit} {:>7.3}", ours / theirs);
+    }
+}
+
+async fn measure(servers: Vec<Server>) -> Result<Vec<Results>> {
+    let mut results: Vec<Results> = servers.iter().map(|_| Results::default()).collect();
+    tokio::time::sleep(QUIET).await;
+    add_memory("memory, idle", &servers, &mut results)?;
+    for load in LOADS {
+        run_load(&servers, load, &mut results).await?;
+        if load.name == "create a Pod" {
+            add_memory(&format!("memory with {OBJECTS} Pods"), &servers, &mut results)?;
+        }
+    }
+    for (server, results) in servers.into_iter().zip(&mut results) {
+        for count in WATCHES {
+            watches(&server, count, results).await?;
+        }
+        server.stop().await?;
+    }
+    Ok(results)
+}
+
+fn add_memory(name: &str, servers: &[Server], results: &mut [Results]) -> Result<()> {
+    for (server, results) in servers.iter().zip(results) {
+        results.add(name, server.usage()?.memory as f64 / 1e6, "MB");
     }
     Ok(())
 }
 
-async fn measure(server: Server) -> Result<Results> {
-    let mut results = Results::default();
-    tokio::time::sleep(QUIET).await;
-    results.add("memory, idle", server.usage()?.memory as f64 / 1e6, "MB");
-    for load in LOADS {
-        let (micros, rate) = run_load(&server, load).await?;
-        results.add(&format!("{}, processor time", load.name), micros, "µs");
-        results.add(&format!("{}, per second", load.name), rate, "/s");
-        if load.name == "create a Pod" {
-            let memory = server.usage()?.memory as f64 / 1e6;
-            results.add(&format!("memory with {OBJECTS} Pods"), memory, "MB");
+/// Measures the processor time per request, with the work that a server does after its turns, and the rate.
+async fn run_load(servers: &[Server], load: &'static Load, results: &mut [Results]) -> Result<()> {
+    let mut runs = Vec::new();
+    for server in servers {
+        let clients = (0..CLIENTS).map(|_| server.client()).collect::<Result<Vec<_>>>()?;
+        runs.push((clients, server.usage()?, Duration::ZERO));
+    }
+    for turn in 0..TURNS {
+        for (clients, _, took) in &mut runs {
+            let began = Instant::now();
+            let numbers = load.count * turn / TURNS..load.count * (turn + 1) / TURNS;
+            send_all(clients, load, numbers).await?;
+            *took += began.elapsed();
         }
     }
-    for count in WATCHES {
-        watches(&server, count, &mut results).await?;
+    for ((server, (_, before, took)), results) in servers.iter().zip(runs).zip(results) {
+        let used = server.usage()?.processor_micros - before.processor_micros;
+        let count = load.count as f64;
+        results.add(&format!("{}, processor time", load.name), used as f64 / count, "µs");
+        results.add(&format!("{}, per second", load.name), count / took.as_secs_f64(), "/s");
     }
-    server.stop().await?;
-    Ok(results)
+    Ok(())
 }
 
-/// Returns the processor time per request in microseconds, and the requests per second.
-async fn run_load(server: &Server, load: &'static Load) -> Result<(f64, f64)> {
-    let before = server.usage()?;
-    let began = Instant::now();
-    let mut clients = JoinSet::new();
-    for first in 0..CLIENTS {
-        let client = server.client()?;
-        clients.spawn(async move {
-            for number in (first..load.count).step_by(CLIENTS) {
+/// Sends some requests of a load, spread over the clients.
+async fn send_all(clients: &[Client], load: &'static Load, numbers: Range<usize>) -> Result<()> {
+    let mut senders = JoinSet::new();
+    for (first, client) in clients.iter().cloned().enumerate() {
+        let numbers = numbers.clone().skip(first).step_by(clients.len());
+        senders.spawn(async move {
+            for number in numbers {
                 load.send(&client, number).await?;
             }
             anyhow::Ok(())
         });
     }
-    while let Some(done) = clients.join_next().await {
-        done??;
-    }
-    let took = began.elapsed().as_secs_f64();
-    let used = server.usage()?.processor_micros - before.processor_micros;
-    Ok((used as f64 / load.count as f64, load.count as f64 / took))
+    senders.join_all().await.into_iter().collect()
 }
 
 /// Memory of a watch, and the processor time of an event for each.
