@@ -32,9 +32,10 @@ impl MessageGaps {
         let mut current = self.sender.lock();
         let Some(sender) = current.as_mut().filter(|sender| sender.id == from) else {
             // What is usual depends on the network and the machines, not on who leads.
-            let longest = current.map_or([Duration::ZERO; 2], |old| old.longest);
+            let (longest, window_start) =
+                current.map_or(([Duration::ZERO; 2], now), |old| (old.longest, old.window_start));
             let sender =
-                Sender { id: from, last: now, longest, window_start: now, is_interrupted: false };
+                Sender { id: from, last: now, longest, window_start, is_interrupted: false };
             *current = Some(sender);
             return;
         };
@@ -140,6 +141,17 @@ mod tests {
         while now < start + 2 * WINDOW + MS(2000) {
             now += MS(50);
             gaps.record(LEADER, now);
+        }
+        assert_eq!(gaps.longest(), MS(50));
+    }
+
+    #[test]
+    fn a_long_gap_is_forgotten_although_leaders_change_within_each_window() {
+        let (gaps, start) = recorded(&[0, 1000]);
+        for leader in 10..20 {
+            let elected = start + MS(leader * 10_000);
+            gaps.record(leader, elected);
+            gaps.record(leader, elected + MS(50));
         }
         assert_eq!(gaps.longest(), MS(50));
     }
