@@ -2,7 +2,8 @@
 //!
 //! A read must see everything that was committed before it began. The leader proves with one round
 //! of heartbeats that it still leads, and returns its committed index; a replica that has applied
-//! that index can serve the read.
+//! that index can serve the read. The proof counts only
+//! [responses to later requests](crate::net::confirmations).
 //!
 //! All reads that wait when a round begins share it. Reads that come later wait for the next round.
 
