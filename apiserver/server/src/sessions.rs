@@ -13,10 +13,9 @@
 //! Not handled: without a leader of the store, sessions neither expire nor are renewed.
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
+use tokio::sync::watch;
 
 use crate::document;
 use crate::fence;
@@ -30,6 +29,8 @@ const TTL: i64 = 1;
 const RENEW_INTERVAL: Duration = Duration::from_millis(300);
 /// Delay before a failed renewal is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Time that the write of a Lease waits for a session.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Attempts to clear a Lease whose session has ended: about as long as the Lease itself would take to expire.
 const CLEAR_ATTEMPTS: usize = 150;
 /// Prefix of bindings.
@@ -41,7 +42,7 @@ const PROCESSES: &str = "/trireme/processes/";
 pub(crate) struct Sessions {
     storage: Shared,
     /// Store lease of this process.
-    lease: Arc<Mutex<Option<i64>>>,
+    lease: watch::Sender<Option<i64>>,
 }
 
 /// Lease that is bound to a session.
@@ -53,7 +54,7 @@ struct Binding {
 
 impl Sessions {
     pub(crate) fn new(storage: Shared) -> Self {
-        Self { storage, lease: Arc::default() }
+        Self { storage, lease: watch::Sender::default() }
     }
 
     /// Renews the session of this process and handles the end of others.
@@ -82,21 +83,32 @@ impl Sessions {
     }
 
     /// Adds the binding of a Lease to the transaction that writes the Lease.
-    pub(crate) fn bind(
+    ///
+    /// Waits if the process is between two sessions or before its first: a Lease without a binding would block standbys
+    /// for its whole duration if the process died before the next renewal.
+    pub(crate) async fn bind(
         &self,
         namespace: &str,
         name: &str,
         term: &str,
         txn: &mut Txn,
     ) -> Result<(), Error> {
-        let lease = *self.lease.lock();
-        let Some(lease) = lease else {
-            let text = "this process has no session yet";
+        let Some(lease) = self.current().await else {
+            let text = "this process has no session";
             return Err(Error::Unavailable(text.to_owned()));
         };
         let key = binding(self.storage.member(), namespace, name);
         txn.puts.push((key, Bytes::from(term.to_owned()), lease));
         Ok(())
+    }
+
+    /// Store lease of the current or the next session.
+    async fn current(&self) -> Option<i64> {
+        if self.storage.member() == 0 {
+            return None;
+        }
+        let mut lease = self.lease.subscribe();
+        *tokio::time::timeout(SESSION_TIMEOUT, lease.wait_for(Option::is_some)).await.ok()?.ok()?
     }
 
     /// Removes the binding of a released Lease.
@@ -114,25 +126,24 @@ fn process(member: u64) -> Bytes {
 }
 
 /// Keeps a session; creates a new one when it was lost.
-async fn keep(storage: Shared, current: Arc<Mutex<Option<i64>>>, shutdown: Shutdown) {
+async fn keep(storage: Shared, current: watch::Sender<Option<i64>>, shutdown: Shutdown) {
     while !shutdown.is_triggered() {
         let lost = shutdown.guard(session(&storage, &current)).await;
         let Some(error) = lost else { break };
         tracing::debug!(%error, "session lost");
-        *current.lock() = None;
+        current.send_replace(None);
         if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
             break;
         }
     }
-    let lease = current.lock().take();
-    if let Some(lease) = lease {
+    if let Some(lease) = current.send_replace(None) {
         let ended = tokio::time::timeout(RETRY_DELAY, storage.lease_revoke(lease)).await;
         tracing::debug!(in_time = ended.is_ok(), "session revoked");
     }
 }
 
 /// Runs one session until it is lost.
-async fn session(storage: &Shared, current: &Mutex<Option<i64>>) -> Error {
+async fn session(storage: &Shared, current: &watch::Sender<Option<i64>>) -> Error {
     let lease = match storage.lease(TTL).await {
         Ok(lease) => lease,
         Err(error) => return error,
@@ -141,7 +152,7 @@ async fn session(storage: &Shared, current: &Mutex<Option<i64>>) -> Error {
     if let Err(error) = storage.txn(Txn { puts: vec![put], ..Txn::default() }).await {
         return error;
     }
-    *current.lock() = Some(lease);
+    current.send_replace(Some(lease));
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
         match storage.lease_keep_alive(lease).await {

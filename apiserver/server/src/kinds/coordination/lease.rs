@@ -33,12 +33,15 @@ impl Strategy for Lease {
         change: Change<'a>,
     ) -> BoxFuture<'a, Result<(), Status>> {
         let Change { new, old, txn } = change;
-        let new = new.as_deref();
-        let Some(object) = new.or(old) else { return Box::pin(std::future::ready(Ok(()))) };
-        let namespace = fields::text(object, "/metadata/namespace");
-        if namespace != NODE_LEASE_NAMESPACE {
+        let new = new.map(|new| &*new);
+        Box::pin(async move {
+            let Some(object) = new.or(old) else { return Ok(()) };
+            let namespace = fields::text(object, "/metadata/namespace");
+            if namespace == NODE_LEASE_NAMESPACE {
+                return Ok(());
+            }
             let name = fields::text(object, "/metadata/name");
-            update_session(ctx, namespace, name, new, txn);
+            update_session(ctx, namespace, name, new, txn).await;
             let key = keys::fence(namespace, name);
             match new.map(term) {
                 None => txn.deletes.push(key),
@@ -47,21 +50,27 @@ impl Strategy for Lease {
                 }
                 Some(_) => {}
             }
-        }
-        Box::pin(std::future::ready(Ok(())))
+            Ok(())
+        })
     }
 }
 
 /// Binds the Lease to its holder's session if the request asks for it, and removes the binding when the Lease is
 /// released. Without a session, the Lease only expires by time until its next renewal.
-fn update_session(ctx: &Ctx<'_>, namespace: &str, name: &str, new: Option<&Value>, txn: &mut Txn) {
+async fn update_session(
+    ctx: &Ctx<'_>,
+    namespace: &str,
+    name: &str,
+    new: Option<&Value>,
+    txn: &mut Txn,
+) {
     if ctx.headers.get(client::SESSION).is_none_or(|value| value != "true") {
         return;
     }
     let sessions = &ctx.server.sessions;
     match new.filter(|lease| !fields::text(lease, "/spec/holderIdentity").is_empty()) {
         Some(lease) => {
-            if let Err(error) = sessions.bind(namespace, name, &term(lease), txn) {
+            if let Err(error) = sessions.bind(namespace, name, &term(lease), txn).await {
                 tracing::debug!(%error, name, "lease not bound to a session");
             }
         }
