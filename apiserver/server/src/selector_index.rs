@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use stdx::Shutdown;
 
-pub(crate) use self::attribute::{Attribute, Term};
+pub(crate) use self::attribute::{Attribute, Term, ValueFinder};
 use self::routed_watch::RoutedWatch;
 use self::task::Index;
 use crate::storage::{self, Error, Watch, keys};

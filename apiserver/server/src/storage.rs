@@ -178,6 +178,11 @@ pub trait Storage: Send + Sync + 'static {
         self.barrier().await?;
         self.get_local(key).await
     }
+    /// Reads a key that is expected to exist: from this replica at first, linearizably if it is missing there. A client
+    /// may have created it through another replica just before.
+    async fn get_expected(&self, key: &Bytes) -> Result<Option<Item>, Error> {
+        self.get_for_update(key, false).await
+    }
     /// Reads a key that a transaction is going to compare: from this replica at first, linearizably when the key is
     /// missing or a previous attempt had a conflict (`retry`).
     async fn get_for_update(&self, key: &Bytes, retry: bool) -> Result<Option<Item>, Error> {

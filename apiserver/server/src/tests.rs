@@ -9,6 +9,7 @@ mod flow_control;
 mod front_proxy;
 pub(crate) mod https;
 mod inflight;
+mod lagging;
 mod policies;
 mod races;
 mod selectors;

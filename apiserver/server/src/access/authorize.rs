@@ -2,8 +2,13 @@
 //!
 //! Members of `system:masters` may do everything. For others the authorizers run in the configured order, until one
 //! allows or denies the request. If none does, the request is rejected with the reasons of all.
+//!
+//! RBAC and the node authorizer decide by this replica's state, which may lag. Before a rejection the replica catches
+//! up and asks them again: a permission holds on all replicas once its write is acknowledged. The removal of a
+//! permission takes effect on each replica when it arrives there.
 
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::reload::Reload;
 
 use super::authorization_configuration::{self as configuration, Authorizers};
@@ -15,6 +20,10 @@ use super::rules::Rule;
 use super::{Access, Attributes, Verdict, abac};
 use crate::error::Error;
 use crate::identity::{MASTERS, UserInfo};
+use crate::storage;
+
+/// Time for catching up before a rejection, which passes if the store has no quorum.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Authorizer of one mode.
 enum Mode {
@@ -40,7 +49,10 @@ struct Named {
 }
 
 /// Authorizers in order.
-pub(crate) struct Chain(Reload<Vec<Named>, Error>);
+pub(crate) struct Chain {
+    authorizers: Reload<Vec<Named>, Error>,
+    storage: storage::Shared,
+}
 
 /// Rules of a user in a namespace.
 #[derive(Debug, Default)]
@@ -53,7 +65,12 @@ pub(crate) struct UserRules {
 
 impl Chain {
     /// Creates the configured authorizers.
-    pub(super) fn load(config: &Config, nodes: Arc<Nodes>, rbac: Arc<Rbac>) -> Result<Self, Error> {
+    pub(super) fn load(
+        config: &Config,
+        nodes: Arc<Nodes>,
+        rbac: Arc<Rbac>,
+        storage: storage::Shared,
+    ) -> Result<Self, Error> {
         // Policies are read once, also if the authorizers are loaded again.
         let policies = config.policy_file.as_deref().map(abac::Policies::load).transpose()?;
         let shared = Shared { nodes, rbac, policies: policies.map(Arc::new) };
@@ -70,13 +87,13 @@ impl Chain {
                 Reload::new(vec![path.clone()], move || create(&configuration::load(&file)?))
             }
         };
-        Ok(Self(chain?))
+        Ok(Self { authorizers: chain?, storage })
     }
 
     /// Authorizes a request of a user who isn't a member of `system:masters`.
     async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
         let (mut reasons, mut errors) = (Vec::new(), Vec::new());
-        for one in self.0.get().iter() {
+        for one in self.authorizers.get().iter() {
             let verdict = one.mode.decide(user, wanted).await;
             if verdict.allowed || verdict.denied {
                 return verdict;
@@ -88,12 +105,41 @@ impl Chain {
                 errors.push(verdict.error);
             }
         }
+        // An external etcd tells the progress of watches too seldom.
+        if self.storage.member() != 0 {
+            let again = self.allow_after_catching_up(user, wanted);
+            if let Ok(Some(verdict)) = tokio::time::timeout(CATCH_UP_TIMEOUT, Box::pin(again)).await
+            {
+                return verdict;
+            }
+        }
         let error = match errors.as_slice() {
             [] => String::new(),
             [one] => one.clone(),
             many => format!("[{}]", many.join(", ")),
         };
         Verdict { reason: reasons.join("\n"), error, ..Verdict::default() }
+    }
+
+    /// Asks the authorizers that decide by stored objects again, with all writes so far.
+    async fn allow_after_catching_up(
+        &self,
+        user: &UserInfo,
+        wanted: &Attributes<'_>,
+    ) -> Option<Verdict> {
+        let revision = self.storage.barrier().await.ok()?;
+        for one in self.authorizers.get().iter() {
+            match &one.mode {
+                Mode::Rbac(rbac) => rbac.reach(revision).await,
+                Mode::Node(nodes) if user.node().is_some() => nodes.reach(revision).await,
+                _ => continue,
+            }
+            let verdict = one.mode.decide(user, wanted).await;
+            if verdict.allowed {
+                return Some(verdict);
+            }
+        }
+        None
     }
 }
 
@@ -171,7 +217,7 @@ impl Access {
     /// Returns a user's rules in a namespace.
     pub(crate) fn rules(&self, user: &UserInfo, namespace: &str) -> UserRules {
         let mut found = UserRules::default();
-        for one in self.authorizers.0.get().iter() {
+        for one in self.authorizers.authorizers.get().iter() {
             one.mode.add_rules(user, namespace, &mut found);
         }
         found

@@ -27,8 +27,8 @@ impl BootstrapTokens {
     async fn user(&self, text: &str) -> Option<UserInfo> {
         let token: Token = text.parse().ok()?;
         let key = keys::object(&keys::folder("", "secrets"), NAMESPACE, &token.secret_name());
-        let item = match self.storage.get_local(&key).await {
-            Ok(got) => got.item?,
+        let item = match self.storage.get_expected(&key).await {
+            Ok(item) => item?,
             Err(error) => {
                 tracing::warn!(%error, id = token.id, "Secret of a bootstrap token not read");
                 return None;

@@ -22,6 +22,7 @@ pub(crate) mod https;
 pub(crate) mod impersonate;
 pub mod jwt;
 pub(crate) mod node;
+pub(crate) mod pod_references;
 pub(crate) mod rbac;
 pub mod request_header;
 pub(crate) mod rules;
@@ -151,8 +152,8 @@ impl Access {
     pub(crate) fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
         let tokens = Arc::new(Tokens::new(config, storage.clone())?);
         let authenticators = Authenticators::new(config, &storage, &tokens)?;
-        let (nodes, rbac) = (Arc::new(Nodes::new(storage)), Arc::<Rbac>::default());
-        let authorizers = Chain::load(&config.access, nodes.clone(), rbac.clone())?;
+        let (nodes, rbac) = (Arc::new(Nodes::new(storage.clone())), Arc::<Rbac>::default());
+        let authorizers = Chain::load(&config.access, nodes.clone(), rbac.clone(), storage)?;
         Ok(Self { tokens, authenticators, rbac, nodes, authorizers })
     }
 

@@ -1,25 +1,21 @@
 //! Node authorizer: a node agent can read the objects that Pods bound to its node refer to, its own Node, Lease and
 //! CSINode, and little else.
 //!
-//! An index has each node's Pods and the names they refer to. PersistentVolumes behind claims are looked up per
+//! An [index](super::pod_references) has each node's Pods and the names they refer to. PersistentVolumes behind claims are looked up per
 //! request.
 
-use parking_lot::RwLock;
-use serde::Deserialize;
-use serde_json::{Value, value::RawValue};
-use std::collections::{BTreeSet, HashMap, HashSet};
-use std::hash::BuildHasher;
+use serde_json::Value;
 use std::sync::Arc;
 use std::sync::OnceLock;
 use stdx::Shutdown;
 
+use super::pod_references::PodsByNode;
 use super::rules::Rule;
 use super::{Attributes, Decision};
 use crate::document;
 use crate::fields;
 use crate::identity::UserInfo;
-use crate::storage::follow::{Follower, follow};
-use crate::storage::{Event, Item, Shared, keys};
+use crate::storage::{Shared, keys};
 
 /// Namespace of the nodes' Leases.
 const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -28,34 +24,25 @@ const LEASE_NAMESPACE: &str = "kube-node-lease";
 const NODE_SECRETS: [&str; 3] =
     ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
 
-/// References of a Pod in its own namespace: resource and name.
-type Refs = BTreeSet<(&'static str, String)>;
-/// Namespace and name of a Pod.
-type PodName = (String, String);
-
-#[derive(Debug, Default)]
-struct State {
-    /// Node, references, and a hash of the fields that they are from.
-    pods: HashMap<PodName, (String, Refs, u64)>,
-    by_node: HashMap<String, HashSet<PodName>>,
-}
-
 /// Node authorizer with its index of Pods.
 pub(crate) struct Nodes {
-    state: RwLock<State>,
+    pods: Arc<PodsByNode>,
     storage: Shared,
 }
 
 impl Nodes {
     pub(crate) fn new(storage: Shared) -> Self {
-        Self { state: RwLock::default(), storage }
+        Self { pods: Arc::new(PodsByNode::new(storage.clone())), storage }
     }
 
     /// Starts the watch on Pods.
-    pub(crate) fn start(self: &Arc<Self>, shutdown: &Shutdown) {
-        let prefix = keys::prefix(&keys::folder("", "pods"), None);
-        let task = follow(self.storage.clone(), prefix, Feed(self.clone()), shutdown.clone());
-        stdx::task::spawn("node authorizer", task);
+    pub(crate) fn start(&self, shutdown: &Shutdown) {
+        self.pods.start(shutdown);
+    }
+
+    /// Waits until the index has all changes up to a revision.
+    pub(crate) async fn reach(&self, revision: i64) {
+        self.pods.progress.reach(revision).await;
     }
 
     /// Authorizes a node agent's request.
@@ -112,7 +99,7 @@ impl Nodes {
             ("coordination.k8s.io", "leases") => Some(lease(node, wanted)),
             ("storage.k8s.io", "csinodes") => Some(csi_node(node, wanted)),
             ("", "nodes") => own_node(node, wanted),
-            ("", "pods") => self.pods(node, wanted),
+            ("", "pods") => self.pods(node, wanted).await,
             _ => None,
         }
     }
@@ -125,20 +112,20 @@ impl Nodes {
             "persistentvolumes" => self.has_volume(node, wanted.name).await,
             "volumeattachments" => self.is_attached(node, wanted.name).await,
             "secrets" => {
-                self.refers(node, wanted.namespace, "secrets", wanted.name)
+                self.refers(node, wanted.namespace, "secrets", wanted.name).await
                     || self.has_volume_secret(node, wanted.namespace, wanted.name).await
             }
-            resource => self.refers(node, wanted.namespace, resource, wanted.name),
+            resource => self.refers(node, wanted.namespace, resource, wanted.name).await,
         };
         if related { Decision::Allow(String::new()) } else { unrelated(node) }
     }
 
     /// Whether a Pod of the node refers to an object.
-    fn refers(&self, node: &str, namespace: &str, resource: &str, name: &str) -> bool {
-        let state = self.state.read();
-        let pods = state.by_node.get(node).into_iter().flatten();
-        let mut refs = pods.filter(|pod| pod.0 == namespace).filter_map(|pod| state.pods.get(pod));
-        refs.any(|(_, refs, _)| refs.iter().any(|(r, n)| *r == resource && n == name))
+    async fn refers(&self, node: &str, namespace: &str, resource: &str, name: &str) -> bool {
+        let pods = self.pods.of(node, Some(namespace)).await;
+        let mut refs =
+            pods.iter().filter(|pod| pod.namespace == namespace).flat_map(|pod| &pod.refs);
+        refs.any(|(r, n)| *r == resource && n == name)
     }
 
     /// Whether a claim of one of the node's Pods is bound to a PersistentVolume.
@@ -166,20 +153,15 @@ impl Nodes {
 
     /// Volumes that the claims of the node's Pods are bound to.
     async fn volumes(&self, node: &str) -> Vec<String> {
-        let claims: Vec<(String, String)> = {
-            let state = self.state.read();
-            let pods = state.by_node.get(node).into_iter().flatten();
-            pods.flat_map(|pod| {
-                let refs = state.pods.get(pod).map(|(_, refs, _)| refs).into_iter().flatten();
-                let claims = refs.filter(|(resource, _)| *resource == "persistentvolumeclaims");
-                claims.map(|(_, name)| (pod.0.clone(), name.clone())).collect::<Vec<_>>()
-            })
-            .collect()
-        };
         let mut volumes = Vec::new();
-        for (namespace, claim) in claims {
-            let claim = self.read("", "persistentvolumeclaims", &namespace, &claim).await;
-            volumes.extend(claim.map(|claim| fields::text(&claim, "/spec/volumeName").to_owned()));
+        for pod in self.pods.of(node, None).await {
+            for (resource, name) in &pod.refs {
+                if *resource == "persistentvolumeclaims"
+                    && let Some(claim) = self.read("", resource, &pod.namespace, name).await
+                {
+                    volumes.push(fields::text(&claim, "/spec/volumeName").to_owned());
+                }
+            }
         }
         volumes
     }
@@ -202,15 +184,14 @@ impl Nodes {
     }
 
     /// Decides about Pods: only those of the node are readable.
-    fn pods(&self, node: &str, wanted: &Attributes<'_>) -> Option<Decision> {
+    async fn pods(&self, node: &str, wanted: &Attributes<'_>) -> Option<Decision> {
         if !wanted.subresource.is_empty() {
             return None;
         }
         match wanted.verb {
             "get" => {
-                let pod = (wanted.namespace.to_owned(), wanted.name.to_owned());
-                let state = self.state.read();
-                let own = state.by_node.get(node).is_some_and(|pods| pods.contains(&pod));
+                let pod = self.read("", "pods", wanted.namespace, wanted.name).await;
+                let own = pod.is_some_and(|pod| fields::text(&pod, "/spec/nodeName") == node);
                 Some(if own { Decision::Allow(String::new()) } else { unrelated(node) })
             }
             "list" | "watch" => {
@@ -226,40 +207,6 @@ impl Nodes {
                 Some(Decision::Denied(text.to_owned()))
             }
             _ => None,
-        }
-    }
-
-    fn set(&self, key: &[u8], stored: Option<&[u8]>) {
-        let prefix = keys::prefix(&keys::folder("", "pods"), None);
-        let Some(rest) = key.strip_prefix(&prefix[..]) else { return };
-        let Some((namespace, name)) =
-            std::str::from_utf8(rest).ok().and_then(|r| r.split_once('/'))
-        else {
-            return;
-        };
-        let pod = (namespace.to_owned(), name.to_owned());
-        let naming = stored.and_then(|stored| serde_json::from_slice::<NamingFields>(stored).ok());
-        let state = self.state.read();
-        let hash = state.pods.hasher().hash_one(naming.as_ref().map(NamingFields::texts));
-        if state.pods.get(&pod).is_some_and(|(_, _, known)| *known == hash) {
-            return;
-        }
-        drop(state);
-        let object = naming.and_then(|naming| naming.bound_pod(name));
-        let mut state = self.state.write();
-        if let Some((node, ..)) = state.pods.remove(&pod)
-            && let Some(pods) = state.by_node.get_mut(&node)
-        {
-            pods.remove(&pod);
-            if pods.is_empty() {
-                state.by_node.remove(&node);
-            }
-        }
-        let Some(object) = &object else { return };
-        let node = fields::text(object, "/spec/nodeName").to_owned();
-        if !node.is_empty() {
-            state.by_node.entry(node.clone()).or_default().insert(pod.clone());
-            state.pods.insert(pod, (node, refs(object), hash));
         }
     }
 }
@@ -317,138 +264,4 @@ fn own_node(node: &str, wanted: &Attributes<'_>) -> Option<Decision> {
         _ => return Some(Decision::Allow(String::new())),
     };
     Some(Decision::Denied(text))
-}
-
-/// Collects the references of a Pod.
-pub(crate) fn refs(pod: &Value) -> Refs {
-    let mut refs = Refs::new();
-    let account = fields::text(pod, "/spec/serviceAccountName");
-    refs.insert(("serviceaccounts", account.to_owned()));
-    if let Some(spec) = pod.get("spec") {
-        collect_refs(spec, &mut refs);
-    }
-    let pod_name = fields::text(pod, "/metadata/name");
-    for volume in fields::list(pod, "/spec/volumes") {
-        if fields::has(volume, "/ephemeral") {
-            let claim = format!("{pod_name}-{}", fields::text(volume, "/name"));
-            refs.insert(("persistentvolumeclaims", claim));
-        }
-    }
-    let claims = fields::list(pod, "/spec/resourceClaims").iter();
-    for claim in claims.chain(fields::list(pod, "/status/resourceClaimStatuses")) {
-        refs.insert(("resourceclaims", fields::text(claim, "/resourceClaimName").to_owned()));
-    }
-    refs.retain(|(_, name)| !name.is_empty());
-    refs
-}
-
-/// Collects references by the field names that all volume and container types share.
-fn collect_refs(value: &Value, refs: &mut Refs) {
-    match value {
-        Value::Object(map) => {
-            for (key, value) in map {
-                let resource = match key.as_str() {
-                    "secret"
-                    | "secretRef"
-                    | "secretKeyRef"
-                    | "imagePullSecrets"
-                    | "nodePublishSecretRef" => Some("secrets"),
-                    "configMap" | "configMapRef" | "configMapKeyRef" => Some("configmaps"),
-                    "persistentVolumeClaim" => Some("persistentvolumeclaims"),
-                    _ => None,
-                };
-                if let Some(resource) = resource {
-                    let items = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-                    for name in ["/name", "/secretName", "/claimName"] {
-                        let names = items.iter().map(|item| fields::text(item, name).to_owned());
-                        refs.extend(names.map(|name| (resource, name)));
-                    }
-                }
-                collect_refs(value, refs);
-            }
-        }
-        Value::Array(items) => items.iter().for_each(|item| collect_refs(item, refs)),
-        _ => {}
-    }
-}
-
-struct Feed(Arc<Nodes>);
-
-impl Follower for Feed {
-    fn replace(&self, items: Vec<Item>) {
-        *self.0.state.write() = State::default();
-        for item in items {
-            self.0.set(&item.key, Some(&item.value));
-        }
-    }
-
-    fn change(&self, event: Event) {
-        self.0.set(&event.key, event.value.as_deref());
-    }
-}
-
-/// The parts of a stored Pod that name its node and its objects, as text. The rest changes more often.
-#[derive(Deserialize)]
-struct NamingFields<'a> {
-    #[serde(borrow)]
-    spec: &'a RawValue,
-    #[serde(borrow)]
-    status: Option<NamingStatus<'a>>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct NamingStatus<'a> {
-    #[serde(borrow)]
-    resource_claim_statuses: Option<&'a RawValue>,
-}
-
-impl NamingFields<'_> {
-    /// The spec, and the claims of the status.
-    fn texts(&self) -> [&str; 2] {
-        let claims = self.status.as_ref().and_then(|status| status.resource_claim_statuses);
-        [self.spec.get(), claims.map_or("null", RawValue::get)]
-    }
-
-    /// A Pod with only these fields; `None` if it has no node.
-    fn bound_pod(&self, name: &str) -> Option<Value> {
-        let [spec, claims] = self.texts();
-        memchr::memmem::find(spec.as_bytes(), b"\"nodeName\"")?;
-        let mut pod = serde_json::json!({"metadata": {"name": name}});
-        pod["spec"] = serde_json::from_str(spec).ok()?;
-        pod["status"]["resourceClaimStatuses"] = serde_json::from_str(claims).ok()?;
-        Some(pod)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn references_of_a_pod_are_collected() {
-        let pod = json!({"metadata": {"name": "p"}, "spec": {
-            "serviceAccountName": "default",
-            "imagePullSecrets": [{"name": "pull"}],
-            "containers": [{"env": [{"valueFrom": {"secretKeyRef": {"name": "key"}}}],
-                "envFrom": [{"configMapRef": {"name": "env"}}]}],
-            "volumes": [{"name": "a", "secret": {"secretName": "vol"}},
-                {"name": "b", "projected": {"sources": [{"configMap": {"name": "root"}}]}},
-                {"name": "c", "ephemeral": {}},
-                {"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
-        let refs = refs(&pod);
-        for (resource, name) in [
-            ("serviceaccounts", "default"),
-            ("secrets", "pull"),
-            ("secrets", "key"),
-            ("secrets", "vol"),
-            ("configmaps", "env"),
-            ("configmaps", "root"),
-            ("persistentvolumeclaims", "data"),
-            ("persistentvolumeclaims", "p-c"),
-        ] {
-            assert!(refs.contains(&(resource, name.to_owned())), "{resource} {name}");
-        }
-    }
 }

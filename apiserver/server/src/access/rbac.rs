@@ -16,7 +16,7 @@ use super::{Attributes, Decision};
 use crate::document;
 use crate::fields;
 use crate::identity::UserInfo;
-use crate::storage::follow::{Follower, follow};
+use crate::storage::follow::{Follower, Progress, follow};
 use crate::storage::{Event, Item, Shared, keys};
 
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
@@ -113,7 +113,7 @@ struct Binding {
 /// Bindings of one namespace or of the cluster, by name and by subject.
 #[derive(Debug, Default)]
 struct Bindings {
-    by_name: BTreeMap<String, Arc<Binding>>,
+    by_name: BTreeMap<String, Binding>,
     by_subject: HashMap<Subject, Vec<String>>,
 }
 
@@ -133,11 +133,11 @@ impl Bindings {
         for subject in &binding.subjects {
             self.by_subject.entry(subject.clone()).or_default().push(name.to_owned());
         }
-        self.by_name.insert(name.to_owned(), Arc::new(binding));
+        self.by_name.insert(name.to_owned(), binding);
     }
 
     /// Bindings of a user, ordered by name.
-    fn of(&self, user: &UserInfo) -> Vec<(String, Arc<Binding>)> {
+    fn of(&self, user: &UserInfo) -> Vec<(&str, &Binding)> {
         let mut subjects = vec![Subject::User(user.name.clone())];
         subjects.extend(user.groups.iter().cloned().map(Subject::Group));
         let account = user.account();
@@ -146,7 +146,7 @@ impl Bindings {
             subjects.iter().filter_map(|subject| self.by_subject.get(subject)).flatten().collect();
         names.sort();
         names.dedup();
-        names.into_iter().filter_map(|n| Some((n.clone(), self.by_name.get(n)?.clone()))).collect()
+        names.into_iter().filter_map(|n| Some((n.as_str(), self.by_name.get(n)?))).collect()
     }
 }
 
@@ -164,12 +164,32 @@ pub(crate) struct Rbac {
     state: RwLock<State>,
     /// Bit set of the kinds that have been listed.
     read: AtomicU8,
+    /// Progress of the watch on each kind.
+    progress: [Progress; Part::ALL.len()],
 }
 
-/// Rule and the binding that grants it.
-struct Held {
-    rule: Rule,
-    because: String,
+/// Rules of a user, with the binding that grants them.
+struct Grant<'a> {
+    rules: &'a [Rule],
+    binding: &'a Binding,
+    name: &'a str,
+    /// Empty for a ClusterRoleBinding.
+    namespace: &'a str,
+}
+
+impl Grant<'_> {
+    /// Reason for allowing a user's request.
+    fn reason(&self, user: &UserInfo) -> String {
+        let Self { name, namespace, binding: Binding { subjects, role_kind, role_name }, .. } =
+            self;
+        let subject = subjects.iter().find(|subject| subject.is(user));
+        let subject = subject.map(Subject::describe).unwrap_or_default();
+        let binding = match *namespace {
+            "" => format!("ClusterRoleBinding {name:?}"),
+            _ => format!("RoleBinding {:?}", format!("{name}/{namespace}")),
+        };
+        format!("RBAC: allowed by {binding} of {role_kind} {role_name:?} to {subject}")
+    }
 }
 
 impl Rbac {
@@ -188,12 +208,17 @@ impl Rbac {
         self.read.load(Ordering::Acquire) == 15
     }
 
+    /// Waits until the cache has all changes up to a revision.
+    pub(crate) async fn reach(&self, revision: i64) {
+        futures::future::join_all(self.progress.iter().map(|one| one.reach(revision))).await;
+    }
+
     /// Authorizes a request.
     pub(crate) fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Decision {
         let namespace = if wanted.is_resource { wanted.namespace } else { "" };
         let mut errors = Vec::new();
-        let allowed = self.visit(user, namespace, &mut errors, |held| {
-            held.rule.allows(wanted).then(|| format!("RBAC: allowed by {}", held.because))
+        let allowed = self.visit(user, namespace, &mut errors, |grant| {
+            grant.rules.iter().any(|rule| rule.allows(wanted)).then(|| grant.reason(user))
         });
         match allowed {
             Some(reason) => Decision::Allow(reason),
@@ -206,8 +231,8 @@ impl Rbac {
     pub(crate) fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Rule>, Vec<String>) {
         let mut errors = Vec::new();
         let mut rules = Vec::new();
-        self.visit(user, namespace, &mut errors, |held| {
-            rules.push(held.rule.clone());
+        self.visit(user, namespace, &mut errors, |grant| {
+            rules.extend_from_slice(grant.rules);
             None::<()>
         });
         (rules, errors)
@@ -218,13 +243,13 @@ impl Rbac {
         self.state.read().resolve(kind, namespace, name).map(|rules| (*rules).clone())
     }
 
-    /// Calls a function with each of a user's rules until it returns a value.
+    /// Calls a function with each of a user's bindings until it returns a value.
     fn visit<T>(
         &self,
         user: &UserInfo,
         namespace: &str,
         errors: &mut Vec<String>,
-        mut visitor: impl FnMut(&Held) -> Option<T>,
+        mut visitor: impl FnMut(&Grant<'_>) -> Option<T>,
     ) -> Option<T> {
         let state = self.state.read();
         let cluster = state.cluster.of(user).into_iter().map(|(name, binding)| (name, binding, ""));
@@ -232,24 +257,14 @@ impl Rbac {
         let own = own.into_iter().flatten().filter(|_| !namespace.is_empty());
         let all = cluster.chain(own.map(|(name, binding)| (name, binding, namespace)));
         for (name, binding, namespace) in all {
-            let Binding { subjects, role_kind, role_name } = &*binding;
+            let Binding { role_kind, role_name, .. } = binding;
             let Some(rules) = state.resolve(role_kind, namespace, role_name) else {
                 let kind = role_kind.to_lowercase();
                 errors.push(format!("{kind}.{GROUP} {role_name:?} not found"));
                 continue;
             };
-            let subject = subjects.iter().find(|s| s.is(user)).map(Subject::describe);
-            let subject = subject.unwrap_or_default();
-            let binding = match namespace {
-                "" => format!("ClusterRoleBinding {name:?}"),
-                _ => format!("RoleBinding {:?}", format!("{name}/{namespace}")),
-            };
-            let because = format!("{binding} of {role_kind} {role_name:?} to {subject}");
-            for rule in rules.iter() {
-                let held = Held { rule: rule.clone(), because: because.clone() };
-                if let Some(value) = visitor(&held) {
-                    return Some(value);
-                }
+            if let Some(value) = visitor(&Grant { rules: &rules, binding, name, namespace }) {
+                return Some(value);
             }
         }
         None
@@ -400,6 +415,10 @@ impl Follower for Feed {
             }
         }
         self.rbac.read.fetch_or(self.part.bit(), Ordering::AcqRel);
+    }
+
+    fn progress(&self) -> Option<&Progress> {
+        Some(&self.rbac.progress[self.part as usize])
     }
 
     fn change(&self, event: Event) {

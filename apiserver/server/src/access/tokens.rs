@@ -275,9 +275,9 @@ impl Tokens {
         name: &str,
     ) -> Result<Option<Value>, String> {
         let key = keys::object(&keys::folder("", resource), namespace, name);
-        let got = self.storage.get_local(&key).await;
-        let got = got.map_err(|error| error.to_string())?;
-        Ok(got.item.and_then(|item| document::decode(&item.value, item.revision).ok()))
+        let item = self.storage.get_expected(&key).await;
+        let item = item.map_err(|error| error.to_string())?;
+        Ok(item.and_then(|item| document::decode(&item.value, item.revision).ok()))
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn object(
 ) -> Result<Option<Arc<Value>>, Status> {
     let key = keys::object(&keys::folder(group, plural), namespace, name);
     let storage = &call.server.storage;
-    let item = storage.get_for_update(&key, false).await?;
+    let item = storage.get_expected(&key).await?;
     item.map(|item| call.server.lookups.decode(&item)).transpose()
 }
 

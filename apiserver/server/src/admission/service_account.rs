@@ -105,7 +105,7 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
         return refuse("a mirror pod may not reference service accounts");
     }
     let volumes = fields::list(pod, "/spec/volumes");
-    if crate::access::node::refs(pod).iter().any(|(resource, _)| *resource == "secrets") {
+    if crate::access::pod_references::refs(pod).iter().any(|(resource, _)| *resource == "secrets") {
         return refuse("a mirror pod may not reference secrets");
     }
     let sources = volumes.iter().flat_map(|volume| fields::list(volume, "/projected/sources"));

@@ -68,7 +68,7 @@ pub(crate) async fn open(
         }
         Endpoint::Pod { name, port } => {
             let key = keys::object(&keys::folder("", "pods"), namespace, name);
-            let item = server.storage.get_for_update(&key, false).await;
+            let item = server.storage.get_expected(&key).await;
             let item = item.map_err(|error| Error::Request(error.to_string()))?;
             let pod = item.and_then(|item| document::decode(&item.value, item.revision).ok());
             let pod = pod.ok_or_else(|| Error::Request(format!("pod {name:?} not found")))?;
@@ -102,7 +102,7 @@ pub(crate) async fn find(
     name: &str,
 ) -> Result<Option<Value>, Status> {
     let key = keys::object(&keys::folder("", "services"), namespace, name);
-    let Some(item) = server.storage.get_for_update(&key, false).await? else { return Ok(None) };
+    let Some(item) = server.storage.get_expected(&key).await? else { return Ok(None) };
     let service = document::decode(&item.value, item.revision);
     service.map(Some).map_err(|error| Status::internal(&error.to_string()))
 }

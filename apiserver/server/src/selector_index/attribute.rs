@@ -20,7 +20,7 @@ pub(crate) struct Term {
 
 /// Finds the values of an attribute in stored JSON without parsing it. Names and labels need no escape sequences, and
 /// quotes within other strings have one. Fields and labels of the same name elsewhere in the object are found too.
-pub(super) struct ValueFinder {
+pub(crate) struct ValueFinder {
     /// Start of the maps to search; `None` for the whole object.
     within: Option<Finder<'static>>,
     /// Text before a value.
@@ -28,7 +28,7 @@ pub(super) struct ValueFinder {
 }
 
 impl ValueFinder {
-    pub(super) fn new(attribute: &Attribute) -> Self {
+    pub(crate) fn new(attribute: &Attribute) -> Self {
         let (within, name) = match attribute {
             Attribute::Field(path) => (None, path.rsplit('.').next().unwrap_or(path)),
             Attribute::Label(key) => (Some(Finder::new("\"labels\":{")), key.as_str()),
@@ -37,7 +37,7 @@ impl ValueFinder {
     }
 
     /// Distinct values in a stored object.
-    pub(super) fn values<'s>(&self, stored: &'s [u8]) -> Vec<&'s [u8]> {
+    pub(crate) fn values<'s>(&self, stored: &'s [u8]) -> Vec<&'s [u8]> {
         let until = |end: u8, text: &'s [u8]| &text[..memchr::memchr(end, text).unwrap_or(0)];
         let mut values = Vec::new();
         let mut search = |part: &'s [u8]| {

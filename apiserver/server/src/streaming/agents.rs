@@ -39,7 +39,7 @@ impl Agents {
     /// Reads the address of a node's agent.
     pub(crate) async fn address(server: &Server, node: &str) -> Result<Address, Status> {
         let key = keys::object(&keys::folder("", "nodes"), "", node);
-        let item = server.storage.get_local(&key).await?.item;
+        let item = server.storage.get_expected(&key).await?;
         let item = item.ok_or_else(|| Status::not_found("", "nodes", node))?;
         let node_object = document::decode(&item.value, item.revision)
             .map_err(|error| Status::internal(&error.to_string()))?;

@@ -8,7 +8,7 @@ use stdx::pki::{Authority, CertSpec};
 use stdx::serve::PeerInfo;
 
 /// Creates a bootstrap token that expires in so many seconds.
-async fn token(rig: &Rig, seconds: i64) -> String {
+pub(super) async fn token(rig: &Rig, seconds: i64) -> String {
     let record = Record {
         token: "abcdef.0123456789abcdef".parse().expect("a token"),
         description: String::new(),
@@ -24,7 +24,11 @@ async fn token(rig: &Rig, seconds: i64) -> String {
 }
 
 /// User name for a client certificate and a token; `None` for 401.
-async fn who(rig: &Rig, authority: Option<&Authority>, token: Option<&str>) -> Option<String> {
+pub(super) async fn who(
+    rig: &Rig,
+    authority: Option<&Authority>,
+    token: Option<&str>,
+) -> Option<String> {
     let certs = authority.map(|authority| {
         let spec = CertSpec { cn: "alice".into(), client: true, ..CertSpec::default() };
         let issued = authority.issue(&spec).expect("a certificate");
