@@ -113,6 +113,26 @@ pub(crate) fn decode(stored: &[u8], revision: i64) -> Result<Value, serde_json::
     Ok(object)
 }
 
+/// Parses a stored object without its managed fields, which are about half of it.
+pub(crate) fn decode_unmanaged(stored: &[u8], revision: i64) -> Result<Value, serde_json::Error> {
+    #[derive(Deserialize)]
+    struct Managed<'a> {
+        #[serde(borrow, rename = "managedFields")]
+        entries: &'a RawValue,
+    }
+    if !stored.starts_with(b"{\"kind\":") {
+        return decode(stored, revision);
+    }
+    let metadata = &stored[metadata_at(stored) - 1..];
+    let Ok(managed) = Managed::deserialize(&mut serde_json::Deserializer::from_slice(metadata))
+    else {
+        return decode(stored, revision);
+    };
+    let entries = managed.entries.get();
+    let start = entries.as_ptr().addr() - stored.as_ptr().addr();
+    decode(&[&stored[..start], b"null", &stored[start + entries.len()..]].concat(), revision)
+}
+
 /// Sets `metadata.resourceVersion`.
 pub(crate) fn set_revision(object: &mut Value, revision: i64) {
     if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -181,6 +201,18 @@ pub(crate) fn text_at(stored: &[u8], path: &str) -> Result<String, serde_json::E
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn only_the_managed_fields_of_the_metadata_are_left_out() {
+        let lookalike = json!({"managedFields": "kept"});
+        let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": lookalike,
+            "metadata": {"labels": lookalike, "name": "a", "resourceVersion": "7"}});
+        assert_eq!(decode_unmanaged(&encode(&object), 7).expect("JSON"), object);
+        object["metadata"]["managedFields"] = json!([{"manager": "]"}]);
+        let decoded = decode_unmanaged(&encode(&object), 7).expect("JSON");
+        object["metadata"]["managedFields"] = Value::Null;
+        assert_eq!(decoded, object);
+    }
 
     #[test]
     fn resource_version_is_inserted_into_stored_bytes() {

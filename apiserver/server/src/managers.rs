@@ -91,7 +91,7 @@ fn record_with(
 
 /// Keeps the times of unchanged entries after a server-side apply.
 pub(crate) fn keep_times(new: &mut Value, old: &Value) {
-    let before = fields::list(old, PATH).to_vec();
+    let before = fields::list(old, PATH);
     for entry in fields::list_mut(new, PATH) {
         let same = before.iter().find(|old| {
             ["/manager", "/operation", "/subresource", "/apiVersion", "/fieldsV1"]

@@ -104,9 +104,11 @@ fn written(call: &Call, answer: Answer) -> Response<Body> {
 /// Encodes a stored object.
 fn stored(call: &Call, value: &[u8], revision: i64) -> Result<Bytes, Status> {
     if call.form == Form::default() {
-        let object = document::with_revision(value, revision);
+        let mut object = BytesMut::with_capacity(value.len() + 64);
+        document::append(&mut object, value, revision);
         audit::response(&object);
-        return Ok(object);
+        object.put_u8(b'\n');
+        return Ok(object.freeze());
     }
     if let Some(encoded) = stored_protobuf::object(call.form, &call.kind, value, revision) {
         return Ok(encoded);

@@ -8,8 +8,10 @@ use std::io;
 use super::list_body::ListBody;
 use super::{append_partial, complete_metadata, include, list_kind, metadata, row};
 use crate::document;
+use crate::kind::Kind;
 use crate::negotiate::{Form, Shape};
 use crate::rest::call::{Call, List};
+use crate::rest::watch::shared::Include;
 
 /// Whether [`body`] can encode a list; otherwise it needs all objects parsed at once.
 pub(super) fn applies(call: &Call, list: &List) -> bool {
@@ -32,6 +34,9 @@ pub(super) fn body(call: &Call, list: List) -> Result<ListBody, Status> {
             let mut head = api::table::with_rows(&kind.resource.columns, Vec::new());
             head["metadata"] = metadata;
             items(head, "rows", list, "\n", move |out, stored, revision| {
+                if matches!(include, Include::Metadata) && is_stored_as_served(&kind, stored) {
+                    return append_row(out, &kind, stored, revision);
+                }
                 let object = document::decode(stored, revision)?;
                 write(out, &row(&kind, object, include))
             })
@@ -53,6 +58,27 @@ pub(super) fn body(call: &Call, list: List) -> Result<ListBody, Status> {
             })
         }
     })
+}
+
+/// Whether an object of a built-in kind needs no conversion. Columns of custom resources may show any field.
+fn is_stored_as_served(kind: &Kind, stored: &[u8]) -> bool {
+    let gvk = kind.gvk();
+    kind.is_built_in() && document::is_in_version(stored, gvk.kind, &gvk.api_version())
+}
+
+/// Appends the row of such an object, with its metadata copied as text.
+fn append_row(out: &mut BytesMut, kind: &Kind, stored: &[u8], revision: i64) -> io::Result<()> {
+    let object = document::decode_unmanaged(stored, revision)?;
+    serde_json::to_writer(
+        out.writer(),
+        &api::table::row_of(&kind.resource, &object, jiff::Timestamp::now()),
+    )?;
+    // Reopens the row.
+    out.truncate(out.len() - 1);
+    out.put_slice(br#","object":"#);
+    append_partial(out, stored, revision)?;
+    out.put_u8(b'}');
+    Ok(())
 }
 
 /// The object `head` with the items as its last field, and the text `end` after it.

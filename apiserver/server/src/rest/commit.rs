@@ -17,6 +17,8 @@ use crate::strategy::{Change, Ctx};
 pub(crate) enum Committed {
     Stored {
         revision: i64,
+        /// Stored bytes, if the object was written and is stored in the request's version.
+        value: Option<Bytes>,
     },
     /// Another client has changed the object.
     Moved,
@@ -74,13 +76,16 @@ pub(crate) async fn commit(
         None => txn.deletes.push(key),
     }
     if ctx.dry_run {
-        return Ok(Committed::Stored { revision });
+        return Ok(Committed::Stored { revision, value: None });
     }
     let outcome = call.server.storage.txn(txn.clone()).await?;
     match outcome {
         Outcome::Committed(revision) => {
             call.has_written.store(true, Ordering::Relaxed);
-            Ok(Committed::Stored { revision })
+            Ok(Committed::Stored {
+                revision,
+                value: value.filter(|_| ctx.kind.converter.is_none()),
+            })
         }
         Outcome::Failed(current) => {
             let holds = |at: usize| match &txn.compares[at] {

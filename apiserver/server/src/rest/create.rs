@@ -42,19 +42,23 @@ pub(crate) async fn run(
     let ctx = call.ctx(options.dry_run);
     let manager =
         (!matches!(source, Source::Applied(_))).then(|| options.manager_or(call.user_agent()));
-    let mut admitted = match source {
+    let mut object = match source {
         Source::Body => decode(call, options)?,
         Source::Replacement(object) | Source::Applied(object) => object,
     };
-    let is_generated = before::generate_name(&mut admitted);
-    admit(call, &ctx, &mut admitted, manager.as_deref()).await?;
+    let is_generated = before::generate_name(&mut object);
+    admit(call, &ctx, &mut object, manager.as_deref()).await?;
+    // Further attempts are rare, and text is cheaper to keep than a copy of the tree.
+    let admitted = serde_json::to_vec(&object).map_err(internal)?;
     let mut last = None;
     for attempt in 0..ATTEMPTS {
-        if attempt > 0 && is_generated {
-            fields::remove(&mut admitted, "/metadata/name");
-            before::generate_name(&mut admitted);
+        if attempt > 0 {
+            object = serde_json::from_slice(&admitted).map_err(internal)?;
+            if is_generated {
+                fields::remove(&mut object, "/metadata/name");
+                before::generate_name(&mut object);
+            }
         }
-        let mut object = admitted.clone();
         let charged = validate(call, &ctx, &mut object).await?;
         let key = call.key(call.namespace(), fields::text(&object, "/metadata/name"));
         if ctx.dry_run && call.server.storage.get_local(&key).await?.item.is_some() {
@@ -64,7 +68,10 @@ pub(crate) async fn run(
         let write =
             Write { key: key.clone(), new, old: None, revision: 0, lease: 0, with: charged };
         match commit::commit(call, &ctx, write).await? {
-            Committed::Stored { revision } => {
+            Committed::Stored { revision, value: Some(value) } => {
+                return Ok(Answer::stored(value, revision).code(201));
+            }
+            Committed::Stored { revision, value: None } => {
                 if !ctx.dry_run {
                     document::set_revision(&mut object, revision);
                 }
@@ -82,6 +89,10 @@ pub(crate) async fn run(
         }
     }
     Err(last.unwrap_or_else(|| Status::internal("too much contention, try again")))
+}
+
+fn internal(error: serde_json::Error) -> Status {
+    Status::internal(&error.to_string())
 }
 
 /// Decodes the body and sets defaults.

@@ -213,11 +213,11 @@ pub(crate) async fn attempt(
     let target = (!gone).then_some(&mut new);
     let write = Write { key, new: target, old: Some(old), revision, lease, with };
     match commit::commit(call, ctx, write).await? {
-        Committed::Stored { revision } if cut => {
+        Committed::Stored { revision, .. } if cut => {
             document::set_revision(&mut new, revision);
             Ok(Attempted::Marked(new))
         }
-        Committed::Stored { revision } => {
+        Committed::Stored { revision, .. } => {
             if !ctx.dry_run {
                 document::set_revision(&mut new, revision);
             }

@@ -178,7 +178,10 @@ async fn once(
     };
     let committed = commit::commit(call, ctx, write).await?;
     match committed {
-        Committed::Stored { revision } => {
+        Committed::Stored { revision, value: Some(value) } => {
+            Ok(Some(Answer::stored(value, revision)))
+        }
+        Committed::Stored { revision, value: None } => {
             document::set_revision(&mut new, revision);
             Ok(Some(Answer::object(new)))
         }

@@ -272,6 +272,11 @@ async fn run(call: &Call, change: Change, options: &WriteOptions) -> Result<Answ
     let answer = update::run(call, &rescale, options).await?;
     Ok(match answer.payload {
         Payload::Object(object) => Answer::object(shown(call, &object)?),
+        Payload::Stored { value, revision } => {
+            let object = crate::document::decode(&value, revision);
+            let object = object.map_err(|error| Status::internal(&error.to_string()))?;
+            Answer::object(shown(call, &object)?)
+        }
         payload => Answer { code: answer.code, payload },
     })
 }
