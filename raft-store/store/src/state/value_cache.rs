@@ -8,6 +8,10 @@ use bytes::Bytes;
 use super::index::Index;
 use crate::watch::WatchEvent;
 
+/// Least that a value is charged. An entry has about 300 bytes of its own, so that small values take less memory in
+/// RocksDB's blocks, and they are quickly read from there.
+const MIN_VALUE_BYTES: usize = 2 << 10;
+
 /// Sizes of the cached values, by revision and key.
 pub(crate) struct ValueCache {
     budget: usize,
@@ -27,8 +31,9 @@ impl ValueCache {
             self.used -= self.sizes.remove(&(prev.mod_revision, key.clone())).unwrap_or(0);
         }
         if !event.deleted {
-            self.used += event.bytes();
-            self.sizes.insert((event.kv.mod_revision, key.clone()), event.bytes());
+            let bytes = event.bytes().max(MIN_VALUE_BYTES);
+            self.used += bytes;
+            self.sizes.insert((event.kv.mod_revision, key.clone()), bytes);
         }
     }
 
@@ -59,8 +64,7 @@ mod tests {
             let kv = KeyValue { key: vec![key].into(), mod_revision, ..KeyValue::default() };
             WatchEvent { kv: Arc::new(kv), prev, deleted: false }
         };
-        let (index, mut cache) =
-            (Index::default(), ValueCache::new(10 * event(0, 0, None).bytes()));
+        let (index, mut cache) = (Index::default(), ValueCache::new(10 * MIN_VALUE_BYTES));
         let cached = |key: u8| index.get(&[key], LATEST).and_then(|found| found.kv);
         for (key, main) in keys.zip(1..) {
             let event = event(key, main, cached(key));
