@@ -14,7 +14,6 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use stdx::serve::{Body, PeerInfo};
 use tracing::Instrument as _;
@@ -354,10 +353,10 @@ async fn resource(
     let body = read(body).await?;
     let warnings = Mutex::new(Vec::new());
     let headers = parts.headers;
-    let has_written = AtomicBool::default();
+    let footprint = Arc::default();
     let empty_lists = Mutex::default();
     let call =
-        Call { server, info, kind, user, headers, body, form, warnings, empty_lists, has_written };
+        Call { server, info, kind, user, headers, body, form, warnings, empty_lists, footprint };
     let served = std::pin::pin!(rest::serve(&call));
     Ok(match call.body.len() > LARGE_BODY_BYTES {
         true => stdx::task::poll_in_place(served).await,

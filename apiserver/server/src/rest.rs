@@ -10,6 +10,7 @@ pub(crate) mod delete;
 pub(crate) mod delete_collection;
 pub(crate) mod delete_options;
 mod empty_lists;
+mod footprint;
 pub(crate) mod get;
 pub(crate) mod input;
 pub(crate) mod list;
@@ -25,7 +26,6 @@ pub(crate) mod write_options;
 
 use api::status::Status;
 use http::Response;
-use std::sync::atomic::Ordering;
 use stdx::serve::Body;
 
 pub(crate) use self::call::{Answer, Call, List, Payload};
@@ -71,7 +71,31 @@ pub(crate) async fn serve(call: &Call) -> Response<Body> {
     respond::answer(call, answer.map_err(|status| settled(call, status)))
 }
 
+/// Runs the verb, and once more if its result is due to outdated objects of this replica.
 async fn answer(call: &Call) -> Result<Answer, Status> {
+    let warnings = call.warnings.lock().len();
+    let answer = attempt(call).await;
+    let is_outdated = || Box::pin(call.footprint.is_outdated(&call.server.storage));
+    let repeats = match &answer {
+        _ if call.footprint.has_written()
+            || matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch) =>
+        {
+            false
+        }
+        Ok(_) => is_outdated().await?,
+        // Forbidden, Conflict and Invalid.
+        Err(status) => {
+            matches!(status.code, 403 | 409 | 422) && is_outdated().await.unwrap_or(false)
+        }
+    };
+    if !repeats {
+        return answer;
+    }
+    call.warnings.lock().truncate(warnings);
+    Box::pin(attempt(call)).await
+}
+
+async fn attempt(call: &Call) -> Result<Answer, Status> {
     if call.info.subresource.is_none() {
         verb(call).await
     } else {
@@ -89,7 +113,7 @@ async fn with_present_definition(call: &Call) -> Option<Call> {
 
 /// Turns a 503, which invites a retry, into a 500 when the request has already written something.
 fn settled(call: &Call, status: Status) -> Status {
-    if status.code == 503 && call.has_written.load(Ordering::Relaxed) {
+    if status.code == 503 && call.footprint.has_written() {
         return Status::new(500, "", &status.message);
     }
     status

@@ -30,7 +30,7 @@ impl BootstrapTokens {
         let item = match self.storage.get_expected(&key).await {
             Ok(item) => item?,
             Err(error) => {
-                tracing::warn!(%error, id = token.id, "Secret of a bootstrap token not read");
+                tracing::debug!(%error, id = token.id, "Secret of a bootstrap token not read");
                 return None;
             }
         };

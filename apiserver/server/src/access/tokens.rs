@@ -210,7 +210,12 @@ impl Tokens {
         if now < claims.nbf {
             return Err("service account token is not valid yet".to_owned());
         }
-        let uid = self.check_objects(&claims, now).await?;
+        let mut uid = self.check_objects(&claims, now).await;
+        // The objects may have been created, or created again, through another replica just before.
+        if uid.is_err() && self.storage.barrier().await.is_ok() {
+            uid = self.check_objects(&claims, now).await;
+        }
+        let uid = uid?;
         Ok(Some(Reviewed { user: user(&claims, uid), audiences: both }))
     }
 
@@ -275,9 +280,9 @@ impl Tokens {
         name: &str,
     ) -> Result<Option<Value>, String> {
         let key = keys::object(&keys::folder("", resource), namespace, name);
-        let item = self.storage.get_expected(&key).await;
-        let item = item.map_err(|error| error.to_string())?;
-        Ok(item.and_then(|item| document::decode(&item.value, item.revision).ok()))
+        let got = self.storage.get_local(&key).await;
+        let got = got.map_err(|error| error.to_string())?;
+        Ok(got.item.and_then(|item| document::decode(&item.value, item.revision).ok()))
     }
 }
 

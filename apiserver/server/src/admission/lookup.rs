@@ -47,8 +47,7 @@ pub(super) async fn object(
     name: &str,
 ) -> Result<Option<Arc<Value>>, Status> {
     let key = keys::object(&keys::folder(group, plural), namespace, name);
-    let storage = &call.server.storage;
-    let item = storage.get_expected(&key).await?;
+    let item = call.read(&key, false).await?;
     item.map(|item| call.server.lookups.decode(&item)).transpose()
 }
 

@@ -5,9 +5,10 @@ use bytes::Bytes;
 use http::{HeaderMap, header};
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
 use stdx::serve::Body;
 
+use super::footprint::Footprint;
 use crate::{
     conversion, document,
     identity::UserInfo,
@@ -34,8 +35,8 @@ pub(crate) struct Call {
     pub warnings: Mutex<Vec<String>>,
     /// JSON pointers of the fields that the client sent as empty lists.
     pub empty_lists: Mutex<Vec<String>>,
-    /// The request has committed a transaction.
-    pub has_written: AtomicBool,
+    /// Shared with derived requests.
+    pub footprint: Arc<Footprint>,
 }
 
 /// Result of a verb.
@@ -111,7 +112,7 @@ impl Call {
             form: self.form,
             warnings: Mutex::default(),
             empty_lists: Mutex::default(),
-            has_written: AtomicBool::default(),
+            footprint: self.footprint.clone(),
         }
     }
 
@@ -142,6 +143,11 @@ impl Call {
 
     pub(crate) fn user_agent(&self) -> &str {
         self.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("")
+    }
+
+    /// Reads an object that the request depends on: from this replica, unless it is missing there or this is a `retry`.
+    pub(crate) async fn read(&self, key: &Bytes, retry: bool) -> Result<Option<Item>, Status> {
+        Ok(self.footprint.read(&self.server.storage, key, retry).await?)
     }
 
     /// Decodes a stored object, converted to the version of this request.

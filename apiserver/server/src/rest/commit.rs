@@ -3,7 +3,6 @@
 use api::status::Status;
 use bytes::Bytes;
 use serde_json::Value;
-use std::sync::atomic::Ordering;
 
 use super::Call;
 use crate::conversion;
@@ -81,7 +80,7 @@ pub(crate) async fn commit(
     let outcome = call.server.storage.txn(txn.clone()).await?;
     match outcome {
         Outcome::Committed(revision) => {
-            call.has_written.store(true, Ordering::Relaxed);
+            call.footprint.set_written();
             Ok(Committed::Stored {
                 revision,
                 value: value.filter(|_| ctx.kind.converter.is_none()),

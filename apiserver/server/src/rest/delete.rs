@@ -119,7 +119,7 @@ pub(crate) async fn remove(
     let mut options = options.clone();
     let mut marked: Option<Value> = None;
     for attempt in 0..ATTEMPTS {
-        let item = call.server.storage.get_for_update(&key, attempt > 0).await?;
+        let item = call.read(&key, attempt > 0).await?;
         let found = call.decode_found(item.as_ref()).await?;
         if let Some(object) = marked.take_if(|marked| has_gone(marked, found.as_ref())) {
             return Ok(Deleted { object, gone: true });

@@ -56,8 +56,11 @@ fn advance(follower: &impl Follower, revision: i64) {
     });
 }
 
-/// Waits until a request asks for a follower's progress.
-async fn asked(follower: &impl Follower) {
+/// Waits until a request asks for a follower's progress, for at least `pause`.
+async fn asked(follower: &impl Follower, pause: Duration) {
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
+    }
     match follower.progress() {
         Some(progress) => progress.asked.notified().await,
         None => std::future::pending().await,
@@ -96,15 +99,20 @@ async fn list_and_watch(
     to.reached(page.revision, true);
     advance(to, page.revision);
     let mut watch = storage.watch(prefix.clone(), end, page.revision + 1).await?;
+    // A question cancels the watch's read of history. The pause between questions grows until the read fits into it.
+    let mut pause = Duration::ZERO;
     loop {
         let batch = tokio::select! {
             biased;
             batch = watch.next() => batch,
-            () = asked(to) => {
-                advance(to, watch.progress().unwrap_or(0));
+            () = asked(to, pause) => {
+                let revision = watch.progress();
+                pause = if revision.is_some() { Duration::ZERO } else { POLL_INTERVAL + 2 * pause };
+                advance(to, revision.unwrap_or(0));
                 continue;
             }
         };
+        pause = Duration::ZERO;
         match batch {
             Some(Batch::Events { revision, events }) => {
                 let changed = !events.is_empty();

@@ -36,7 +36,7 @@ pub(super) async fn admit(
         form: Form::default(),
         warnings: Default::default(),
         empty_lists: Default::default(),
-        has_written: Default::default(),
+        footprint: Default::default(),
     };
     admission::mutate(&call, Operation::Connect, Some(&mut options), None, false).await?;
     admission::validate(&call, Operation::Connect, Some(&options), None, false).await

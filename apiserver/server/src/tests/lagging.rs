@@ -73,6 +73,8 @@ impl Watch for LaggingWatch {
         }
         if let Some(Batch::Events { revision, .. }) = self.held {
             self.applied.wait_for(|applied| *applied >= revision).await.ok()?;
+            // Like a read of history, which starts again when it is cancelled.
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
         self.held.take()
     }
@@ -172,6 +174,47 @@ async fn a_label_node_name_relates_no_node_to_a_pod() {
     }
     assert_eq!(as_node(&behind, "own", SECRET).await, 200);
     assert_eq!(as_node(&behind, "own", &format!("GET {PODS}/bound")).await, 200);
+}
+
+#[tokio::test]
+async fn a_patch_that_changes_nothing_on_a_lagging_replica_is_not_lost() {
+    let (ahead, behind, _) = replicas().await;
+    let maps = "/api/v1/namespaces/default/configmaps";
+    behind.create(maps, json!({"metadata": {"name": "c"}, "data": {"on": "no"}})).await;
+    let merge = [("content-type", "application/merge-patch+json")];
+    for (rig, value) in [(&ahead, "yes"), (&behind, "no")] {
+        let (what, patch) = (format!("PATCH {maps}/c"), json!({"data": {"on": value}}));
+        let (code, map) =
+            rig.send_with("admin", &["system:masters"], &what, Some(patch), &merge).await;
+        assert_eq!(code, 200, "{map}");
+    }
+    assert_eq!(ahead.admin(&format!("GET {maps}/c"), None).await.1["data"]["on"], "no");
+}
+
+#[tokio::test]
+async fn a_lagging_replica_checks_preconditions_against_the_latest_object() {
+    let (ahead, behind, _) = replicas().await;
+    let account = format!("{ACCOUNTS}/a");
+    behind.create(ACCOUNTS, json!({"metadata": {"name": "a"}})).await;
+    ahead.admin(&format!("DELETE {account}"), None).await;
+    let again = ahead.create(ACCOUNTS, json!({"metadata": {"name": "a"}})).await;
+    let options = json!({"preconditions": {"uid": again["metadata"]["uid"]}});
+    let (code, deleted) = behind.admin(&format!("DELETE {account}"), Some(options)).await;
+    assert_eq!(code, 200, "{deleted}");
+}
+
+#[tokio::test]
+async fn a_node_reports_the_status_of_a_pod_that_is_unbound_on_a_lagging_replica() {
+    let (ahead, behind, _) = replicas().await;
+    behind.create(PODS, pod("p")).await;
+    let binding = json!({"metadata": {"name": "p"}, "target": {"name": "own"}});
+    ahead.create(&format!("{PODS}/p/binding"), binding).await;
+    let (what, status) =
+        (format!("PATCH {PODS}/p/status"), json!({"status": {"phase": "Running"}}));
+    let merge = [("content-type", "application/merge-patch+json")];
+    let (code, pod) =
+        behind.send_with("system:node:own", &["system:nodes"], &what, Some(status), &merge).await;
+    assert_eq!(code, 200, "{pod}");
 }
 
 #[tokio::test]

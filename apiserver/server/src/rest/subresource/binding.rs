@@ -77,7 +77,7 @@ async fn bind(
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
     for attempt in 0..ATTEMPTS {
-        let item = call.server.storage.get_for_update(&key, attempt > 0).await?;
+        let item = call.read(&key, attempt > 0).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let old = call.decode(&item).await?;
         for field in ["uid", "resourceVersion"] {
