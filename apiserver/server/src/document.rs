@@ -215,6 +215,13 @@ mod tests {
     }
 
     #[test]
+    fn stored_floats_keep_their_last_digit() {
+        let floats: Vec<f64> = (1..1000).map(|number| f64::from(number).sqrt() * 1e-9).collect();
+        let stored = encode(&json!({"spec": floats}));
+        assert_eq!(decode(&stored, 7).expect("JSON")["spec"], json!(floats));
+    }
+
+    #[test]
     fn resource_version_is_inserted_into_stored_bytes() {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"metadata\":{": "x"},
             "metadata": {"name": "a", "resourceVersion": "7", "labels": {"b": "c"}}});
