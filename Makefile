@@ -70,13 +70,11 @@ sim: ## Run deterministic simulations of store clusters (SEEDS=1000 FROM=0 LASTS
 
 transcripts: build ## Replay recorded requests and responses of Kubernetes 1.37 (FILES=name)
 	TRANSCRIPTS=$(TRANSCRIPTS) scripts/transcripts.sh $(BIN) $(FILES)
-release: setup ## Build the optimised binary
-	cargo build --locked --release
-	@echo "==> built $(CARGO_TARGET_DIR)/release/trireme"
+release: setup ## Build the optimised binary, with a profile of its own runs (PGO=no: without, in less than half the time)
+	@scripts/release.sh
 package: ## Build a Debian package and a tarball in dist/
 	@scripts/package.sh
 bench: release ## Run benchmarks, most beside the real rival (BENCH=name; docs/testing.md lists them)
-	cargo build --locked --release -p trireme -p bench
 	TRIREME=$(CARGO_TARGET_DIR)/release/trireme $(CARGO_TARGET_DIR)/release/bench $(BENCH)
 facts: ## Generate the API registry from the data in SHARED
 	cargo run --locked -p facts-gen -- $(SHARED)/data apiserver/api/src/facts

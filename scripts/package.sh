@@ -8,7 +8,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/trireme/target}
 binary=${TRIREME:-$CARGO_TARGET_DIR/release/trireme}
 if [ -z "${TRIREME:-}" ]; then
   scripts/setup.sh
-  cargo build --locked --release
+  scripts/release.sh
 fi
 version=${VERSION:-$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml | head -1)}
 arch=$(dpkg --print-architecture)

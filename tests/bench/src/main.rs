@@ -1,6 +1,6 @@
 //! Benchmarks on real clusters. `make bench` runs all, `make bench BENCH=failover` one.
 //!
-//! `BENCH_ALONE=1` leaves out Kubernetes' programs, for profiling.
+//! `BENCH_ALONE=1` leaves out Kubernetes' programs, for profiling. `bench training` measures nothing: see [`training`].
 
 #![allow(clippy::print_stdout, reason = "printing figures is its job")]
 
@@ -15,6 +15,7 @@ mod scale;
 mod scheduler;
 mod startup;
 mod store;
+mod training;
 mod usage;
 
 use anyhow::{Result, bail};
@@ -47,6 +48,9 @@ fn is_alone() -> bool {
 #[tokio::main]
 async fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).collect();
+    if wanted == ["training"] {
+        return training::run().await;
+    }
     if let Some(unknown) =
         wanted.iter().find(|name| !BENCHES.iter().any(|(known, _)| known == name))
     {

@@ -98,6 +98,22 @@ pub(crate) async fn run() -> Result<()> {
     cluster.stop().await
 }
 
+/// Runs the controllers of a small cluster with simulated nodes through rollouts and an idle time.
+pub(crate) async fn train() -> Result<()> {
+    let (nodes, replicas) = (10, 400);
+    let mut cluster = Cluster::start(Options::simulated(nodes)).await?;
+    let client = &cluster.client()?;
+    let rollouts = async {
+        deploy(client, replicas).await?;
+        roll_out(client, replicas).await?;
+        run_daemons(client, nodes).await
+    };
+    tokio::time::timeout(PHASE_TIMEOUT, rollouts).await??;
+    cluster.status().await?;
+    tokio::time::sleep(QUIET).await;
+    cluster.stop().await
+}
+
 impl Bench {
     /// Runs a phase and prints its line.
     async fn phase(&mut self, name: &str, work: impl Future<Output = Result<()>>) -> Result<()> {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::server::{Server, send, start};
+use crate::api::server::{Server, send, start, stop};
 use crate::fake_nodes::{self, HOSTNAME, WRITERS, ZONE};
 use crate::store::program;
 use crate::usage::Usage;
@@ -121,15 +121,16 @@ type Figures = (f64, f64);
 /// Runs the benchmark and prints its table.
 pub(crate) async fn run() -> Result<()> {
     let kube_scheduler = program("kube-scheduler")?;
+    let nodes = fake_nodes::count(NODES)?;
     println!(
         "{:<32}{:>8}{:>8}{:>7}{:>10}{:>8}{:>7}{:>7}",
         "", "ours/s", "kube/s", "ratio", "cpu us", "kube", "share", "gate"
     );
     for workload in &WORKLOADS {
-        let (rate, micros) = measure(workload, ours).await?;
+        let (rate, micros) = measure(workload, nodes, ours).await?;
         let (their_rate, their_micros) = match crate::is_alone() {
             true => (f64::NAN, f64::NAN),
-            false => measure(workload, |dir| theirs(dir, &kube_scheduler)).await?,
+            false => measure(workload, nodes, |dir| theirs(dir, &kube_scheduler)).await?,
         };
         println!(
             "{:<32}{rate:>8.0}{their_rate:>8.0}{:>7.1}{micros:>10.0}{their_micros:>8.0}{:>7.2}{:>7}",
@@ -138,6 +139,14 @@ pub(crate) async fn run() -> Result<()> {
             micros / their_micros,
             workload.gate
         );
+    }
+    Ok(())
+}
+
+/// Runs all workloads with our scheduler, at a small size.
+pub(crate) async fn train() -> Result<()> {
+    for workload in WORKLOADS {
+        measure(&Workload { initial: 200, measured: 800, ..workload }, 1000, ours).await?;
     }
     Ok(())
 }
@@ -159,14 +168,17 @@ fn theirs(dir: &Path, program: &Path) -> Result<Child> {
     )
 }
 
-async fn measure(workload: &Workload, start: impl Fn(&Path) -> Result<Child>) -> Result<Figures> {
+async fn measure(
+    workload: &Workload,
+    nodes: usize,
+    start: impl Fn(&Path) -> Result<Child>,
+) -> Result<Figures> {
     let dir = tempfile::TempDir::with_prefix("trireme-bench-")?;
     // No controller would remove the taint of new nodes.
     let server =
         Server::ours(dir.path(), &["--disable-admission-plugins=TaintNodesByCondition"]).await?;
     server.write_kubeconfig(&dir.path().join("kubeconfig"))?;
     let client = server.client()?;
-    let nodes = fake_nodes::count(NODES)?;
     fake_nodes::create(&client, nodes, workload.zones).await?;
     create_pods(&client, workload, nodes).await?;
     let latest = client.request(Method::GET, &format!("{PODS}?limit=1"), None).await?;
@@ -192,7 +204,7 @@ async fn measure(workload: &Workload, start: impl Fn(&Path) -> Result<Child>) ->
     let (began, before, early) = first.with_context(|| format!("no Pod was bound: {}", log()))?;
     let (pods, took) = ((bound - early) as f64, began.elapsed());
     let micros = Usage::of([pid])?.processor_micros - before.processor_micros;
-    scheduler.kill().await?;
+    stop(&mut scheduler).await?;
     let unbound = format!("{PODS}?fieldSelector=spec.nodeName%3D");
     let unbound = client.request(Method::GET, &unbound, None).await?;
     let unbound = unbound["items"].as_array().map_or(0, Vec::len);

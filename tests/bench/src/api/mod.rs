@@ -52,6 +52,21 @@ pub(crate) async fn run_lists() -> Result<()> {
     Ok(())
 }
 
+/// Sends all loads to our server without measuring them.
+pub(crate) async fn train() -> Result<()> {
+    let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
+    let server = ours(root.path()).await?;
+    let clients = (0..CLIENTS).map(|_| server.client()).collect::<Result<Vec<_>>>()?;
+    for load in LOADS {
+        send_all(&clients, load, 0..load.count).await?;
+    }
+    for _ in 0..3 {
+        server::send(&clients[0], http::Method::GET, load::PODS, "table", "").await?;
+    }
+    watches(&server, WATCHES[0], &mut Results::default()).await?;
+    server.stop().await
+}
+
 async fn ours(root: &Path) -> Result<Server> {
     Server::ours(&root.join("ours"), &[]).await
 }

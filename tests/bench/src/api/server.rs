@@ -5,6 +5,8 @@ use bytes::Bytes;
 use client::{Client, Config, Tls};
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -14,6 +16,8 @@ use crate::usage::Usage;
 
 /// Timeout for a server to serve requests.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for a program to stop before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Token of the administrator.
 const TOKEN: &str = "bench-token";
 
@@ -104,7 +108,7 @@ impl Server {
     /// Stops all its processes.
     pub(crate) async fn stop(mut self) -> Result<()> {
         for process in self.processes.iter_mut().rev() {
-            process.kill().await?;
+            stop(process).await?;
         }
         Ok(())
     }
@@ -188,6 +192,17 @@ pub(crate) fn start(command: &mut Command, dir: &Path, name: &str) -> Result<Chi
     let log = std::fs::File::create(dir.join(format!("{name}.log")))?;
     let command = command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?);
     command.stderr(log).kill_on_drop(true).spawn().with_context(|| format!("starting {name}"))
+}
+
+/// Stops a program, cleanly if possible: only then does an instrumented one write its profile.
+pub(crate) async fn stop(process: &mut Child) -> Result<()> {
+    let Some(pid) = process.id() else { return Ok(()) };
+    kill(Pid::from_raw(pid.try_into()?), Signal::SIGTERM)?;
+    if tokio::time::timeout(STOP_TIMEOUT, process.wait()).await.is_err() {
+        println!("warning: process {pid} has not stopped within {STOP_TIMEOUT:?} and is killed");
+        process.kill().await?;
+    }
+    Ok(())
 }
 
 /// Last lines of all logs.

@@ -15,7 +15,7 @@ const ELECTION_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Rival {
     /// Name in the table.
     pub(crate) name: &'static str,
-    program: Program,
+    pub(super) program: Program,
 }
 
 impl Rival {

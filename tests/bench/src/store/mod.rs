@@ -7,6 +7,7 @@
 
 pub(crate) mod group;
 mod stream;
+pub(crate) mod training;
 
 use anyhow::{Context, Result, bail};
 use nix::sys::resource::{UsageWho, getrusage};

@@ -201,6 +201,15 @@ impl Members {
         child.kill().await.context("killing a member")
     }
 
+    /// Stops all members with `SIGTERM`.
+    pub async fn stop(&mut self) -> Result<()> {
+        for at in 0..MEMBERS {
+            self.signal(at, Signal::SIGTERM)?;
+            self.until_exited(at).await?;
+        }
+        Ok(())
+    }
+
     /// Kills a member, which may have exited already.
     pub async fn reap(&mut self, at: usize) -> Result<()> {
         let Some(mut child) = self.members[at].process.take() else { return Ok(()) };
