@@ -11,8 +11,10 @@ from collections import defaultdict
 
 
 def functions(profdata: str, profile: str) -> set[str]:
-    """Symbols of the functions that a process has run."""
-    shown = subprocess.run([profdata, 'show', '--covered', profile], check=True, capture_output=True, text=True)
+    """Symbols of the functions that a process has run; none if its file is incomplete."""
+    shown = subprocess.run([profdata, 'show', '--covered', profile], check=False, capture_output=True, text=True)
+    if shown.returncode != 0:
+        return set()
     # The names of local functions start with their file.
     return {name.rpartition(';')[2] for name in shown.stdout.split()}
 

@@ -43,8 +43,9 @@ train() {
   ) || return 0
   # The counters of the load generator.
   rm "$profile/raw/$(cat "$profile/pid").profraw"
-  # --sparse leaves out functions that never ran, which would otherwise be optimised for size.
-  "$tools/llvm-profdata" merge --sparse -o "$profile/merged.profdata" "$profile"/raw/*.profraw
+  # --sparse leaves out functions that never ran, which would otherwise be optimised for size. A container's
+  # process may have been killed while it wrote its file.
+  "$tools/llvm-profdata" merge --sparse --failure-mode=all -o "$profile/merged.profdata" "$profile"/raw/*.profraw
   scripts/order_functions.py "$tools/llvm-profdata" "$profile"/raw/*.profraw >"$profile/order"
   rm -r "$profile/raw" "$profile/pid"
   fingerprint >"$profile/trained"

@@ -40,6 +40,22 @@ pub(crate) async fn run() -> Result<()> {
     cluster.stop().await
 }
 
+/// Runs Pods in a cluster with real containers, if this machine and user can have one.
+pub(crate) async fn train() -> Result<()> {
+    let mut cluster = match Cluster::start(Options::default()).await {
+        Ok(cluster) => cluster,
+        Err(error) => {
+            println!("left out: {error:#}");
+            return Ok(());
+        }
+    };
+    for _ in 0..PODS {
+        tokio::time::timeout(harness::WAIT_TIMEOUT, pod_running(&cluster)).await??;
+    }
+    tokio::time::sleep(QUIET).await;
+    cluster.stop().await
+}
+
 /// Starts clusters in new directories and prints the times that `dev` reports.
 async fn starts(options: &Options) -> Result<()> {
     let what = format!("{} masters, {} nodes, {}", options.masters, options.nodes, options.runtime);

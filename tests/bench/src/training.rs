@@ -1,19 +1,21 @@
-//! Workloads from which `scripts/release.sh` takes the profile of the release binary. They need neither root nor other
-//! programs, and every process exits cleanly, which writes its counters.
+//! Workloads from which `scripts/release.sh` takes the profile of the release binary. Only the last needs root, and is
+//! left out without. Every process exits cleanly, which writes its counters.
 //!
 //! Code that they never run is compiled as without a profile.
 
 use anyhow::Result;
 
-use crate::{api, scale, scheduler, store};
+use crate::{api, scale, scheduler, startup, store};
 
 pub(crate) async fn run() -> Result<()> {
-    println!("training 1/4: the store");
+    println!("training 1/5: the store");
     store::training::run().await?;
-    println!("training 2/4: the API server");
+    println!("training 2/5: the API server");
     api::train().await?;
-    println!("training 3/4: the scheduler");
+    println!("training 3/5: the scheduler");
     scheduler::train().await?;
-    println!("training 4/4: a cluster");
-    scale::train().await
+    println!("training 4/5: controllers");
+    scale::train().await?;
+    println!("training 5/5: real containers");
+    startup::train().await
 }
