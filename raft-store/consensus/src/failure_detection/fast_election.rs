@@ -35,6 +35,8 @@ const MAX_CAMPAIGNS: u32 = 4;
 const FIRST_ELECTION_WINDOW: Duration = Duration::from_secs(5);
 /// Additional delay at the first election for each connected voter with a smaller id.
 const FIRST_ELECTION_STAGGER: Duration = Duration::from_millis(40);
+/// Time for a candidate that has this member's vote to win the first election.
+const SUPPORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Starts elections.
 pub(crate) struct FastElections {
@@ -173,10 +175,25 @@ impl FastElections {
         let rank = voters.iter().filter(|id| **id < own_id && is_up(id)).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         sleep(FIRST_ELECTION_STAGGER.saturating_mul(rank)).await;
+        if self.supports_a_candidate().await {
+            // A campaign in the next term would depose it just after its election.
+            let mut leadership = self.replica.watch_leadership();
+            let elected = leadership.wait_for(|now| now.leader.is_some());
+            if timeout(SUPPORT_TIMEOUT, elected).await.is_ok() {
+                return;
+            }
+        }
         if self.replica.leadership().leader.is_none()
             && let Err(fatal) = self.replica.raft.trigger().elect(true).await
         {
             tracing::debug!(%fatal, "the core has stopped");
         }
+    }
+
+    /// Whether this member has voted for another one that it doesn't know to be elected. Asks the core: metrics lag
+    /// while the vote is being saved.
+    async fn supports_a_candidate(&self) -> bool {
+        let vote = self.replica.raft.with_raft_state(|state| *state.vote_ref()).await;
+        vote.is_ok_and(|vote| !vote.committed && vote.leader_id.voted_for != self.replica.id)
     }
 }

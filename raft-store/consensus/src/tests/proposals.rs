@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, wait_until};
 use crate::Role;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +26,8 @@ async fn members_know_their_roles_and_their_cluster() {
     assert_eq!(status.role, Role::Leader);
     assert_eq!(status.members.len(), 3);
     assert!(status.members.iter().all(|member| !member.learner));
-    assert_eq!(cluster.handle(follower).status().role, Role::Follower);
+    // It may not have heard from the leader yet.
+    wait_until("it follows", || cluster.handle(follower).status().role == Role::Follower).await;
     assert_eq!(cluster.handle(leader).cluster_id(), cluster.handle(follower).cluster_id());
 }
 
