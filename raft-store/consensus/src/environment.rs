@@ -1,6 +1,6 @@
 //! Replaceable surroundings of a member: the network to its peers and the disk under its log.
 //!
-//! By default these are sockets of the operating system and a RocksDB. The deterministic simulation
+//! By default these are sockets and files of the operating system. The deterministic simulation
 //! brings its own.
 
 use std::{fmt, io, sync::Arc};
@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub struct Environment {
     /// Opens connections to peers; `None` is the operating system.
     pub network: Option<Arc<dyn Network>>,
-    /// Stores the log; `None` is a RocksDB in the data directory.
+    /// Stores the log; `None` is files in the data directory.
     pub disk: Option<Arc<dyn LogDisk>>,
 }
 
@@ -45,7 +45,8 @@ pub type Visit<'a> = &'a mut dyn FnMut(&[u8]) -> io::Result<bool>;
 /// Storage of the Raft log: an ordered map of bytes.
 ///
 /// Log entries have keys of `l` and the index as eight big-endian bytes; all other keys begin with
-/// other letters.
+/// other letters. Entries are read by [`last`](Self::last) and [`visit`](Self::visit) only, other
+/// keys by [`get`](Self::get) only.
 pub trait LogDisk: fmt::Debug + Send + Sync {
     /// Returns the value of a key.
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>>;

@@ -5,7 +5,7 @@
 //! which no other crate gets to see.
 //!
 //! ```text
-//! Handle::propose ──▶ proposals ──▶ openraft ──▶ log ──▶ RocksDB (group commit)
+//! Handle::propose ──▶ proposals ──▶ openraft ──▶ log ──▶ segment files (group commit)
 //!                         │            │
 //!                         │            └──▶ adapter ──▶ StateMachine::apply
 //!                         └ follower: peers ──▶ leader

@@ -8,13 +8,15 @@
 
 mod acknowledged;
 mod committed;
+mod directory;
 mod entry_cache;
 mod faults;
+mod format_1;
 mod fsync_latency;
 #[cfg(test)]
 pub(crate) mod fuzz;
 mod records;
-mod rocksdb;
+mod segments;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -47,7 +49,6 @@ use acknowledged::Acknowledged;
 use entry_cache::EntryCache;
 use fsync_latency::FsyncLatency;
 use records::Records;
-use rocksdb::RocksDisk;
 use writer::Request;
 
 /// Requests that may wait for the writer before `append` waits too.
@@ -85,14 +86,19 @@ impl LogStore {
     /// Opens or creates the log of a member.
     pub(crate) async fn open(config: &Config) -> io::Result<Self> {
         let dir = config.data_dir.join("log");
+        let load = |records: &Records| {
+            let saved = records.load()?;
+            let acknowledged = Acknowledged::open(&dir.with_extension("acknowledged"))?;
+            check_end(saved.last, acknowledged.position())?;
+            Ok((saved, acknowledged))
+        };
+        let check = |old| load(&Records::new(old)).map(drop);
         let disk: Arc<dyn LogDisk> = match &config.environment.disk {
             Some(disk) => disk.clone(),
-            None => Arc::new(RocksDisk::open(&dir, &config.reserve).await?),
+            None => directory::open(&dir, &config.reserve, &check).await?,
         };
         let records = Records::new(config.faults.wrap(disk));
-        let saved = records.load()?;
-        let acknowledged = Acknowledged::open(&dir.with_extension("acknowledged"))?;
-        check_end(saved.last, acknowledged.position())?;
+        let (saved, acknowledged) = load(&records)?;
         let state = State {
             cache: EntryCache::default(),
             vote: saved.vote,

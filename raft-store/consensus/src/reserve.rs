@@ -16,9 +16,9 @@
 //!
 //! The file is created again once there is space for it and as much again.
 //!
-//! Retrying is safe because RocksDB, after an error of this kind, first writes everything that it
-//! has accepted to a new file, and never reads a half-written record. That is not true after a
-//! failed fsync, so no other error is retried.
+//! Retrying is safe: the log writes the same bytes to the same place again, and the state's RocksDB
+//! first writes everything that it has accepted to a new file. After any other error the content of
+//! the disk is unknown, so none is retried.
 
 use std::{
     fs::{self, File},

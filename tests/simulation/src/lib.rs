@@ -11,7 +11,7 @@
 //! [`INVARIANTS`] then judge the [observations](evidence). They are pure functions, so each is also
 //! tested with observations that violate it.
 //!
-//! Not covered here, but by other tests: the log's RocksDB, real sockets, TLS, and the client
+//! Not covered here, but by other tests: the log's files, real sockets, TLS, and the client
 //! ports.
 //!
 //! A seed always gives the same schedule, and nearly the same run. Two things differ: tokio wakes

@@ -24,6 +24,7 @@ const TARGETS: &[Target] = &[
     vote::TARGET,
     log::acknowledged::TARGET,
     log::notes::TARGET,
+    log::segment::TARGET,
 ];
 
 #[test]

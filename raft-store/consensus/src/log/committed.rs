@@ -1,8 +1,8 @@
 //! Reading the committed part of a member's log from outside, for diagnosis.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::Path};
 
-use super::{records::Records, rocksdb::RocksDisk};
+use super::{directory, records::Records};
 use crate::{
     Entry, Payload,
     types::{self, RaftPayload},
@@ -19,7 +19,7 @@ pub fn read_committed(
     data_dir: &Path,
     mut each: impl FnMut(Entry) -> io::Result<()>,
 ) -> io::Result<()> {
-    let records = Records::new(Arc::new(RocksDisk::open_read_only(&data_dir.join("log"))?));
+    let records = Records::new(directory::open_read_only(&data_dir.join("log"))?);
     let saved = records.load()?;
     let end = saved.committed.map_or(0, |log| log.index + 1);
     let mut next = saved.purged.map_or(0, |log| log.index + 1);

@@ -43,15 +43,13 @@ impl Scratch {
         LogStore::open(&self.config).await
     }
 
-    /// RocksDB's write-ahead log, which holds the newest entries.
-    fn wal(&self) -> PathBuf {
-        let files = fs::read_dir(self.config.data_dir.join("log")).unwrap();
-        let files = files.map(|entry| entry.unwrap().path());
-        let is_wal = |path: &PathBuf| path.extension().is_some_and(|end| end == "log");
-        let mut wals: Vec<_> =
-            files.filter(is_wal).filter(|path| fs::metadata(path).unwrap().len() > 0).collect();
-        wals.sort();
-        wals.pop().unwrap()
+    /// Changes the bytes of the only segment, without its padding.
+    fn change(&self, change: impl FnOnce(&mut Vec<u8>)) {
+        let path = self.config.data_dir.join("log/0000000001.segment");
+        let mut bytes = fs::read(&path).unwrap();
+        bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1);
+        change(&mut bytes);
+        fs::write(path, bytes).unwrap();
     }
 }
 
@@ -68,7 +66,7 @@ async fn append(log: &mut LogStore, index: u64) {
     log.append([entry(index)], IOFlushed::noop()).await.unwrap();
 }
 
-/// Releases the database, so that it can be opened again.
+/// Releases the files, so that it can be opened again.
 async fn close(log: LogStore) {
     log.close().await.unwrap();
 }
@@ -77,17 +75,11 @@ async fn last(log: &mut LogStore) -> u64 {
     log.get_log_state().await.unwrap().last_log_id.unwrap().index
 }
 
-fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let mut bytes = fs::read(path).unwrap();
-    change(&mut bytes);
-    fs::write(path, bytes).unwrap();
-}
-
 #[tokio::test]
 async fn a_torn_end_that_was_not_acknowledged_is_cut_off() {
     let scratch = Scratch::filled().await;
     // Half a record that was being written at a power failure.
-    change(&scratch.wal(), |bytes| {
+    scratch.change(|bytes| {
         let half = bytes[..bytes.len() / 2].to_vec();
         bytes.extend(half.iter().map(|byte| byte ^ 0x5a));
     });
@@ -101,23 +93,24 @@ async fn a_torn_end_that_was_not_acknowledged_is_cut_off() {
 async fn a_log_that_lost_an_acknowledged_entry_is_refused() {
     let scratch = Scratch::filled().await;
     // Writes without entries may follow the last entry, so the cut is made within that entry.
-    change(&scratch.wal(), |bytes| {
+    scratch.change(|bytes| {
         let last = bytes.windows(100).rposition(|window| window == [9; 100]).unwrap();
         bytes.truncate(last + 50);
     });
     let error = scratch.open().await.err().expect("refused").to_string();
-    assert!(error.contains("was acknowledged") || error.contains("orrupt"), "{error}");
+    assert!(error.contains("was acknowledged"), "{error}");
+    scratch.change(|bytes| assert!(bytes.ends_with(&[9; 50]), "the damaged entry is kept"));
 }
 
 #[tokio::test]
 async fn a_log_that_is_damaged_in_the_middle_is_refused() {
     let scratch = Scratch::filled().await;
-    change(&scratch.wal(), |bytes| {
+    scratch.change(|bytes| {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
     });
     let error = scratch.open().await.err().expect("refused").to_string();
-    assert!(error.contains("was acknowledged") || error.contains("orrupt"), "{error}");
+    assert!(error.contains("is corrupt at byte"), "{error}");
 }
 
 #[tokio::test]
@@ -191,7 +184,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Covers RocksDB's behaviour when the operating system reports `ENOSPC`, which an injected fault
+/// Covers the files' behaviour when the operating system reports `ENOSPC`, which an injected fault
 /// does not.
 #[tokio::test]
 async fn a_log_on_a_full_file_system_continues_in_the_reserve() {
@@ -224,6 +217,24 @@ async fn a_log_on_a_full_file_system_continues_in_the_reserve() {
     assert_eq!(last(&mut log).await, next);
     assert_eq!(log.try_get_log_entries(0..next + 1).await.unwrap().len() as u64, next + 1);
     close(log).await;
+}
+
+#[tokio::test]
+async fn a_log_of_format_1_without_space_for_its_copy_is_kept_until_there_is_some() {
+    let scratch = Scratch::new();
+    let Some(_disk) = SmallDisk::mount(&scratch.config.data_dir) else {
+        writeln!(io::stderr(), "SKIPPED: mounting a tmpfs is not permitted").unwrap();
+        return;
+    };
+    let old = rocksdb::DB::open_default(scratch.config.data_dir.join("log")).unwrap();
+    old.put("mlarge", vec![7; 5 << 20]).unwrap();
+    drop(old);
+    let other = scratch.config.data_dir.join("other");
+    fs::write(&other, vec![0; 55 << 20]).unwrap();
+    let error = scratch.open().await.err().expect("refused").to_string();
+    assert_eq!(error, "converting it to format 2 needs 4 MiB more free space");
+    fs::remove_file(other).unwrap();
+    assert_eq!(scratch.open().await.unwrap().note("large").unwrap().unwrap().len(), 5 << 20);
 }
 
 #[tokio::test]

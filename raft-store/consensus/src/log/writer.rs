@@ -59,7 +59,7 @@ enum Completion {
 
 /// Starts the writer. It stops after [`Request::Close`], or when the last sender is gone.
 ///
-/// It has a thread of its own, because RocksDB blocks. In the deterministic simulation, whose disk
+/// It has a thread of its own, because a sync blocks. In the deterministic simulation, whose disk
 /// waits in virtual time instead, it is a task.
 pub(super) fn spawn(
     shared: Arc<Shared>,
@@ -95,7 +95,7 @@ impl Writer {
             closing = self.write_group(first, &mut queue).await;
         }
         let outcome = self.outcome();
-        // RocksDB is closed before the member's shutdown continues.
+        // The disk is released before the member's shutdown continues.
         drop((self, queue));
         if let Some(done) = closing {
             complete(done, outcome);

@@ -127,7 +127,7 @@ pub(crate) const MISSING: &[(&str, &str)] = &[
     ("etcd_disk_backend_defrag_duration_seconds", BBOLT),
     ("etcd_disk_backend_snapshot_duration_seconds", BBOLT),
     ("etcd_disk_defrag_inflight", BBOLT),
-    ("etcd_disk_wal_write_bytes_total", "RocksDB writes the log"),
+    ("etcd_disk_wal_write_bytes_total", "not measured"),
     ("etcd_disk_wal_write_duration_seconds", "measured together with the fsync"),
     ("etcd_grpc_proxy_cache_hits_total", PROXY),
     ("etcd_grpc_proxy_cache_keys_total", PROXY),

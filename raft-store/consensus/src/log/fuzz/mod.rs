@@ -2,3 +2,5 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod notes;
+
+pub(crate) use super::segments::fuzz as segment;

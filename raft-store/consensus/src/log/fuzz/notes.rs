@@ -1,20 +1,12 @@
-//! The notes beside the entries in the log's database.
+//! The notes beside the entries in the log.
 
-use std::sync::{Arc, LazyLock};
+use std::{io, sync::Arc};
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use fuzz::{Outcome, Target};
-use parking_lot::Mutex;
 use prost::Message as _;
 
-use crate::{
-    log::{
-        records::{Batch, Records},
-        rocksdb::RocksDisk,
-    },
-    types::Vote,
-    wire,
-};
+use crate::{LogDisk, Visit, Write, log::records::Records, types::Vote, wire};
 
 pub(crate) const TARGET: Target = Target {
     name: "log-notes",
@@ -28,17 +20,27 @@ pub(crate) const TARGET: Target = Target {
 /// Notes that are read when a log is opened. The first byte of an input selects one.
 const NAMES: [&str; 3] = ["vote", "committed", "purged"];
 
-/// A log without entries.
-static LOG: LazyLock<Mutex<Records>> = LazyLock::new(|| {
-    let dir = tempfile::tempdir().expect("a directory");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let reserve = crate::Reserve::default();
-    let opening = RocksDisk::open(dir.path(), &reserve);
-    let disk = runtime.expect("a runtime").block_on(opening).expect("a new database opens");
-    // Open files outlive their names.
-    dir.close().expect("the directory exists");
-    Mutex::new(Records::new(Arc::new(disk)))
-});
+/// A log in memory that has only this key and value.
+#[derive(Debug)]
+struct OneNote(String, Vec<u8>);
+
+impl LogDisk for OneNote {
+    fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        Ok((key == self.0.as_bytes()).then(|| self.1.clone()))
+    }
+
+    fn last(&self, _: &[u8]) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+        Ok(None)
+    }
+
+    fn visit(&self, _: &[u8], _: &[u8], _: Visit<'_>) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write<'a>(&'a self, _: &'a [Write], _: bool) -> BoxFuture<'a, io::Result<()>> {
+        async { Err(io::ErrorKind::ReadOnlyFilesystem.into()) }.boxed()
+    }
+}
 
 fn seeds() -> Vec<Vec<u8>> {
     let vote = wire::vote(&Vote::new_committed(7, 1)).encode_to_vec();
@@ -50,15 +52,5 @@ fn seeds() -> Vec<Vec<u8>> {
 fn decode(input: &[u8]) -> Outcome {
     let Some((first, value)) = input.split_first() else { return Outcome::Refused };
     let name = NAMES[usize::from(*first) % NAMES.len()];
-    let log = LOG.lock();
-    let write = |value: &[u8]| {
-        let mut batch = Batch::default();
-        batch.note(name, value);
-        let written = log.write(&batch, false).now_or_never().expect("RocksDB blocks");
-        written.expect("the database can be written");
-    };
-    write(value);
-    let saved = log.load();
-    write(&seeds()[usize::from(*first) % NAMES.len()][1..]);
-    Outcome::from(&saved)
+    Outcome::from(&Records::new(Arc::new(OneNote(format!("m{name}"), value.to_vec()))).load())
 }
