@@ -95,8 +95,12 @@ impl Components {
 
         let (r, p) = shared();
         let leader_client = Arc::new(LeaderClient::new(r, p, service.clone()));
-        let (read_indexes, reads) =
-            ReadIndexes::new(replica.clone(), peers.links.clone(), leader_client.clone());
+        let (read_indexes, reads) = ReadIndexes::new(
+            replica.clone(),
+            peers.links.clone(),
+            leader_client.clone(),
+            log.clone(),
+        );
         let (r, p) = shared();
         let disk_space = Arc::new(DiskSpace::new(r, p));
         let (r, p) = shared();

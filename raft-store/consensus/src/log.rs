@@ -132,6 +132,11 @@ impl LogStore {
         self.shared.committed.subscribe()
     }
 
+    /// The newest term that this member has seen, durable or not.
+    pub(crate) fn term(&self) -> u64 {
+        self.shared.state.lock().vote.map_or(0, |vote| vote.leader_id.term)
+    }
+
     /// Returns a value that is kept beside the log.
     pub(crate) fn note(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         self.shared.records.note(name)

@@ -5,12 +5,16 @@
 //! that index can serve the read. The proof counts only
 //! [responses to later requests](crate::net::confirmations).
 //!
+//! A follower that asks is a *witness* if it has seen no later term after its reads began: it has helped no other leader
+//! to complete a write before them. It counts like a response. Of three voters, leader and witness are a majority, so
+//! the leader answers without heartbeats. No clock is involved.
+//!
 //! All reads that wait when a round begins share it. Reads that come later wait for the next round.
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{ReadPolicy, errors::RaftError};
-use proto::peer::forward_request::Request;
+use openraft::{errors::RaftError, raft::linearizable_read::LinearizerOption};
+use proto::peer::{ReadIndex, forward_request::Request};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout},
@@ -20,7 +24,11 @@ use crate::{
     Error,
     leader_client::LeaderClient,
     leadership::Leader,
-    net::{confirmations::Sent, link::Links},
+    log::LogStore,
+    net::{
+        confirmations::{Sent, Witness, is_quorum},
+        link::Links,
+    },
     replica::Replica,
 };
 
@@ -40,6 +48,7 @@ pub(crate) struct ReadIndexes {
     replica: Arc<Replica>,
     links: Arc<Links>,
     leader_client: Arc<LeaderClient>,
+    log: LogStore,
     queue: mpsc::Sender<Waiter>,
 }
 
@@ -49,9 +58,10 @@ impl ReadIndexes {
         replica: Arc<Replica>,
         links: Arc<Links>,
         leader_client: Arc<LeaderClient>,
+        log: LogStore,
     ) -> (Self, mpsc::Receiver<Waiter>) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_READS);
-        (Self { replica, links, leader_client, queue }, waiting)
+        (Self { replica, links, leader_client, log, queue }, waiting)
     }
 
     /// Returns the index that must be applied before a read that begins now.
@@ -90,9 +100,9 @@ impl ReadIndexes {
         let ask = |leader: Leader| async move {
             let is_local = leader.id == self.replica.id;
             let index = if is_local {
-                self.confirm_leadership().await
+                self.confirm_leadership(None).await
             } else {
-                let response = self.leader_client.request(leader, Request::ReadIndex(true)).await;
+                let response = self.leader_client.request(leader, self.request_for(leader)).await;
                 response.map(|response| response.index)
             };
             match index {
@@ -108,18 +118,33 @@ impl ReadIndexes {
         self.replica.with_leader(Instant::now() + READ_TIMEOUT, ask).await
     }
 
+    fn request_for(&self, leader: Leader) -> Request {
+        // `leader` may be outdated. The log has a term before any vote or response of that term leaves.
+        let is_witness = self.log.term() == leader.term;
+        Request::ReadIndex(if is_witness { ReadIndex::Witnessed } else { ReadIndex::Plain }.into())
+    }
+
     /// As the leader, confirms leadership with a majority. Returns the index committed by then.
-    pub(crate) async fn confirm_leadership(&self) -> Result<u64, Error> {
+    pub(crate) async fn confirm_leadership(&self, witness: Option<Witness>) -> Result<u64, Error> {
         let confirmations = &self.links.confirmations;
         let number = confirmations.next_number();
-        let read = match self.replica.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((read, _)) => read,
-            Err(RaftError::APIError(_)) => return Err(Error::NotLeader),
-            Err(RaftError::Fatal(_)) => return Err(Error::Stopped),
-        };
+        let own = self.replica.id;
+        let is_witnessed = witness.is_some_and(|witness| {
+            is_quorum(self.replica.membership().get_joint_config(), |id| {
+                id == own || id == witness.id
+            })
+        });
+        // With an age of zero openraft sends heartbeats. The proof is the confirmation below in either case.
+        let max_age = (!is_witnessed).then_some(Duration::ZERO);
+        let read =
+            match self.replica.raft.get_read_log_id(LinearizerOption::new(max_age, true)).await {
+                Ok((read, _)) => read,
+                Err(RaftError::APIError(_)) => return Err(Error::NotLeader),
+                Err(RaftError::Fatal(_)) => return Err(Error::Stopped),
+            };
         let since = Sent { term: read.committed_leader_id().term, number };
         let membership = self.replica.membership();
-        let confirmed = confirmations.wait(self.replica.id, membership.get_joint_config(), since);
+        let confirmed = confirmations.wait(own, witness, membership.get_joint_config(), since);
         timeout(CONFIRMATION_TIMEOUT, confirmed).await.map_err(|_| Error::NotLeader)?;
         Ok(read.index())
     }
@@ -127,7 +152,34 @@ impl ReadIndexes {
 
 #[cfg(test)]
 mod tests {
-    use crate::{Error, tests::cluster::Cluster};
+    use super::*;
+    use crate::tests::cluster::Cluster;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_member_is_no_witness_for_a_leader_of_an_earlier_term() {
+        let cluster = Cluster::start(1).await;
+        let components = &cluster.handle(cluster.leader().await).components;
+        let now = components.replica.leadership().term;
+        let request = |term| components.read_indexes.request_for(Leader { id: 7, term });
+        assert_eq!(request(now), Request::ReadIndex(ReadIndex::Witnessed.into()));
+        assert_eq!(request(now - 1), Request::ReadIndex(ReadIndex::Plain.into()));
+    }
+
+    #[test]
+    fn an_older_version_reads_a_witnessed_request_as_a_plain_one() {
+        use prost::Message as _;
+        #[derive(prost::Message)]
+        struct Older {
+            #[prost(bool, tag = "3")]
+            read_index: bool,
+        }
+        let request = Some(Request::ReadIndex(ReadIndex::Witnessed.into()));
+        let new = proto::peer::ForwardRequest { id: 0, term: 0, request }.encode_to_vec();
+        assert!(Older::decode(new.as_slice()).unwrap().read_index);
+        let old = Older { read_index: true }.encode_to_vec();
+        let old = proto::peer::ForwardRequest::decode(old.as_slice()).unwrap();
+        assert_eq!(old.request, Some(Request::ReadIndex(ReadIndex::Plain.into())));
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_read_on_a_leader_whose_core_has_stopped_fails() {

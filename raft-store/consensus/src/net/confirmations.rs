@@ -19,6 +19,18 @@ pub(crate) struct Sent {
     pub(crate) number: u64,
 }
 
+/// A member that asks for a read index, and had seen no later term than this one after its reads had begun.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Witness {
+    pub(crate) id: u64,
+    pub(crate) term: u64,
+}
+
+/// Whether these members are a majority of each set of voters.
+pub(crate) fn is_quorum(voters: &[BTreeSet<u64>], counts: impl Fn(u64) -> bool) -> bool {
+    voters.iter().all(|set| set.iter().filter(|id| counts(**id)).count() > set.len() / 2)
+}
+
 /// The newest accepted request of each member.
 #[derive(Default)]
 pub(crate) struct Confirmations {
@@ -41,12 +53,21 @@ impl Confirmations {
     }
 
     /// Waits until a majority of each set of voters has accepted a request of the same term as `since`, and sent after
-    /// it. The leader itself needs none.
-    pub(crate) async fn wait(&self, leader: u64, voters: &[BTreeSet<u64>], since: Sent) {
+    /// it. The leader itself needs none, nor does a witness of that term.
+    pub(crate) async fn wait(
+        &self,
+        leader: u64,
+        witness: Option<Witness>,
+        voters: &[BTreeSet<u64>],
+        since: Sent,
+    ) {
+        let witness =
+            witness.filter(|witness| witness.term == since.term).map(|witness| witness.id);
         let is_confirmed = |accepted: &BTreeMap<u64, Sent>| {
             let is_fresh = |sent: &Sent| sent.term == since.term && sent.number > since.number;
-            let confirms = |id: &&u64| **id == leader || accepted.get(id).is_some_and(is_fresh);
-            voters.iter().all(|set| set.iter().filter(confirms).count() > set.len() / 2)
+            is_quorum(voters, |id| {
+                id == leader || Some(id) == witness || accepted.get(&id).is_some_and(is_fresh)
+            })
         };
         let mut accepted = self.accepted.subscribe();
         accepted.wait_for(is_confirmed).await.expect("the sender is borrowed");
@@ -62,12 +83,23 @@ mod tests {
     /// Whether requests that members have accepted, as member, term and number, confirm member 1 in term 5 since the
     /// number 10.
     fn confirm(voters: &[&[u64]], accepted: &[(u64, u64, u64)]) -> bool {
+        confirm_with(None, voters, accepted)
+    }
+
+    fn confirm_with(
+        witness: Option<Witness>,
+        voters: &[&[u64]],
+        accepted: &[(u64, u64, u64)],
+    ) -> bool {
         let confirmations = Confirmations::default();
         for &(member, term, number) in accepted {
             confirmations.record(member, Sent { term, number });
         }
         let voters: Vec<_> = voters.iter().map(|set| set.iter().copied().collect()).collect();
-        confirmations.wait(1, &voters, Sent { term: 5, number: 10 }).now_or_never().is_some()
+        confirmations
+            .wait(1, witness, &voters, Sent { term: 5, number: 10 })
+            .now_or_never()
+            .is_some()
     }
 
     #[test]
@@ -77,6 +109,18 @@ mod tests {
         assert!(confirm(three, &[(2, 5, 11), (2, 5, 9)]), "streams overtake each other");
         assert!(!confirm(three, &[(2, 5, 9), (3, 5, 8)]));
         assert!(!confirm(three, &[(2, 4, 11), (3, 6, 12)]));
+    }
+
+    #[test]
+    fn a_witness_counts_once_and_only_as_a_voter_of_the_leaders_term() {
+        let witness = |id, term| Some(Witness { id, term });
+        let (three, five): (&[&[u64]], &[&[u64]]) = (&[&[1, 2, 3]], &[&[1, 2, 3, 4, 5]]);
+        assert!(confirm_with(witness(2, 5), three, &[]));
+        assert!(!confirm_with(witness(2, 4), three, &[]));
+        assert!(!confirm_with(witness(2, 6), three, &[]));
+        assert!(!confirm_with(witness(4, 5), three, &[]), "a learner");
+        assert!(!confirm_with(witness(2, 5), five, &[(2, 5, 11)]));
+        assert!(confirm_with(witness(2, 5), five, &[(3, 5, 11)]));
     }
 
     #[test]

@@ -2,16 +2,20 @@
 //! particular.
 
 use proto::peer::{
-    ForwardRequest, ForwardResponse, forward_request::Request, forward_response::Failure,
+    ForwardRequest, ForwardResponse, ReadIndex, forward_request::Request, forward_response::Failure,
 };
 
-use crate::{Error, components::Components, membership::Change};
+use crate::{Error, components::Components, membership::Change, net::confirmations::Witness};
 
-/// Serves one request.
-pub(super) async fn serve(components: &Components, request: ForwardRequest) -> ForwardResponse {
+/// Serves one request of the member `from`.
+pub(super) async fn serve(
+    components: &Components,
+    from: u64,
+    request: ForwardRequest,
+) -> ForwardResponse {
     let (id, term) = (request.id, request.term);
     let outcome = match request.request {
-        Some(request) => respond(components, term, request).await,
+        Some(request) => respond(components, from, term, request).await,
         None => Err(Error::Remote("a request that this version does not know".into())),
     };
     let mut response = outcome.unwrap_or_else(|error| {
@@ -26,6 +30,7 @@ pub(super) async fn serve(components: &Components, request: ForwardRequest) -> F
 
 async fn respond(
     components: &Components,
+    from: u64,
     term: u64,
     request: Request,
 ) -> Result<ForwardResponse, Error> {
@@ -33,8 +38,10 @@ async fn respond(
     // Large futures are boxed: thousands of proposals in progress would each have their size.
     match request {
         Request::Propose(payload) => components.proposals.propose_locally(term, payload).await?,
-        Request::ReadIndex(_) => {
-            response.index = Box::pin(components.read_indexes.confirm_leadership()).await?;
+        Request::ReadIndex(kind) => {
+            let is_witness = kind == i32::from(ReadIndex::Witnessed);
+            let witness = is_witness.then_some(Witness { id: from, term });
+            response.index = Box::pin(components.read_indexes.confirm_leadership(witness)).await?;
         }
         Request::Call(request) => response.answer = components.service.call(request).await?,
         Request::Ask(request) => response.answer = components.service.ask(request).await?,

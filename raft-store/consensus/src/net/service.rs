@@ -288,7 +288,7 @@ impl pb::peer_server::Peer for Service {
                 let is_proposal =
                     matches!(request.request, Some(forward_request::Request::Propose(_)));
                 async move {
-                    let response = requests::serve(&components, request).await;
+                    let response = requests::serve(&components, from, request).await;
                     if is_proposal && response.failure() == Failure::None {
                         Urgency::Later(Ok(response))
                     } else {
