@@ -37,8 +37,9 @@ pub(crate) struct Effects {
 
 /// A log entry to apply.
 #[derive(Debug)]
-pub(crate) struct Incoming {
-    pub(crate) request: InternalRaftRequest,
+pub(crate) struct Incoming<'a> {
+    /// Borrowed, because the message has room for every kind of request. Its content is taken.
+    pub(crate) request: &'a mut InternalRaftRequest,
     pub(crate) index: u64,
     /// Whether a proposal on this member waits for the response.
     pub(crate) has_waiter: bool,
@@ -46,45 +47,45 @@ pub(crate) struct Incoming {
 
 pub(crate) fn apply(
     writer: &mut Writer<'_>,
-    incoming: Incoming,
+    incoming: Incoming<'_>,
     effects: &mut Effects,
 ) -> Result<Applied, Failure> {
     let Incoming { request, index, has_waiter } = incoming;
     let identity = Identity::of(request.header.as_ref());
-    if auth::needs_admin(&request) {
+    if auth::needs_admin(request) {
         writer.state.auth.read().check_admin(&identity).map_err(Error::from)?;
     }
-    check_alarms(writer, &request)?;
-    check_permissions(writer, &identity, &request)?;
+    check_alarms(writer, request)?;
+    check_permissions(writer, &identity, request)?;
     let leases = &mut effects.leases;
-    let applied = if let Some(put) = request.put {
+    let applied = if let Some(put) = request.put.take() {
         Applied::Put(writer.put(put)?)
-    } else if let Some(txn) = request.txn {
+    } else if let Some(txn) = request.txn.take() {
         Applied::Txn(writer.txn(txn, has_waiter)?)
-    } else if let Some(delete) = request.delete_range {
+    } else if let Some(delete) = request.delete_range.take() {
         Applied::DeleteRange(writer.delete_range(&delete)?)
-    } else if let Some(grant) = request.lease_grant {
+    } else if let Some(grant) = request.lease_grant.take() {
         Applied::LeaseGrant(grant_lease(writer, &grant, leases)?)
-    } else if let Some(revoke) = request.lease_revoke {
+    } else if let Some(revoke) = request.lease_revoke.take() {
         revoke_lease(writer, revoke.id, leases)?;
         Applied::Done
-    } else if let Some(compaction) = request.compaction {
+    } else if let Some(compaction) = request.compaction.take() {
         let header = Some(writer.compact(compaction.revision)?);
         Applied::Compaction(CompactionResponse { header })
-    } else if let Some(alarm) = request.alarm {
+    } else if let Some(alarm) = request.alarm.take() {
         Applied::Alarm(change_alarm(writer, alarm))
-    } else if let Some(checkpoints) = request.lease_checkpoint {
+    } else if let Some(checkpoints) = request.lease_checkpoint.take() {
         let mut all = writer.state.leases.write();
         for checkpoint in checkpoints.checkpoints {
             all.checkpoint(&mut writer.batch, checkpoint.id, checkpoint.remaining_ttl);
         }
         Applied::Done
-    } else if let Some(attributes) = request.cluster_member_attr_set {
+    } else if let Some(attributes) = request.cluster_member_attr_set.take() {
         set_member_attributes(writer, attributes);
         Applied::Done
     } else {
         let tokens = &mut effects.tokens;
-        auth::apply(writer, &request, index, tokens).map_err(Error::from)?
+        auth::apply(writer, request, index, tokens).map_err(Error::from)?
     };
     writer.finish();
     Ok(applied)

@@ -128,7 +128,8 @@ impl Machine {
         (index, payload): (u64, Bytes),
         done: &mut Done,
     ) -> io::Result<()> {
-        let request = InternalRaftRequest::decode(payload).map_err(io::Error::other)?;
+        let request = &mut InternalRaftRequest::default();
+        request.merge(payload).map_err(io::Error::other)?;
         let id = request.header.as_ref().map_or(0, |header| header.id);
         let waiter = self.pending.take(id);
         let incoming = Incoming { request, index, has_waiter: waiter.is_some() };

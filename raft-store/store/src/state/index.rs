@@ -211,6 +211,31 @@ pub(crate) struct Index {
     live_keys: AtomicUsize,
 }
 
+/// The place of a key, which spares a put a second search.
+pub(crate) struct Slot<'a> {
+    index: &'a Index,
+    entry: Option<Entry<'a, 'a, Bytes, Mutex<KeyVersions>>>,
+}
+
+impl Slot<'_> {
+    /// The key's shared bytes, its newest version, and that version again unless it is a tombstone.
+    pub(crate) fn newest(&self) -> Option<(Bytes, Version, Option<Found>)> {
+        let entry = self.entry.as_ref()?;
+        let versions = entry.value().lock();
+        Some((entry.key().clone(), versions.newest?, versions.at(LATEST).map(Found::from)))
+    }
+
+    /// [`Index::add`] for this key, which a compaction may have removed since it was found.
+    pub(crate) fn add(self, key: &Bytes, version: Version, kv: Arc<KeyValue>) {
+        let versions = self.entry.as_ref().map(|entry| entry.value().lock());
+        let Some(mut versions) = versions.filter(|versions| !versions.is_removed) else {
+            return self.index.add(key, version, Some(kv));
+        };
+        self.index.push(&mut versions, version);
+        versions.kv = Some(kv);
+    }
+}
+
 /// Revision of a read that wants the newest state, unpublished changes included.
 pub(crate) const LATEST: i64 = i64::MAX;
 
@@ -230,12 +255,9 @@ impl Index {
         versions.at(revision).map(Found::from)
     }
 
-    /// The key's shared bytes, its newest version, and that version again unless it is a tombstone.
-    pub(crate) fn newest(&self, key: &[u8]) -> Option<(Bytes, Version, Option<Found>)> {
-        let guard = epoch::pin();
-        let entry = self.keys.get(key, &guard)?;
-        let versions = entry.value().lock();
-        Some((entry.key().clone(), versions.newest?, versions.at(LATEST).map(Found::from)))
+    /// Finds a key in order to add a version to it. `guard` is from [`epoch::pin`].
+    pub(crate) fn slot<'a>(&'a self, key: &[u8], guard: &'a epoch::Guard) -> Slot<'a> {
+        Slot { index: self, entry: self.keys.get(key, guard) }
     }
 
     /// Visits the keys of a range that exist at a revision, in order. Each key is locked while it
@@ -416,13 +438,23 @@ mod tests {
         let index = example();
         assert_eq!(index.compact(None, 10, 4, &mut removed), None);
         assert_eq!(removed.len(), 2);
-        assert_eq!(index.newest(b"a").unwrap().1, version(6, 6, 1));
+        assert_eq!(index.slot(b"a", &epoch::pin()).newest().unwrap().1, version(6, 6, 1));
         assert!(index.is_kept(b"a", Rev { main: 4, sub: 0 }, 4));
         index.compact(None, 10, 5, &mut removed);
         assert_eq!(removed.len(), 3);
         index.compact(None, 10, 9, &mut removed);
         assert_eq!(removed.len(), 3);
         assert_eq!(main_at(&index, 9), Some(6));
+    }
+
+    #[test]
+    fn a_version_is_added_to_a_key_that_a_compaction_removes_meanwhile() {
+        let (index, key, guard) = (example(), Bytes::from("a"), epoch::pin());
+        index.add(&key, version(7, 0, 0), None);
+        let slot = index.slot(&key, &guard);
+        index.compact(None, 10, 8, &mut Vec::new());
+        slot.add(&key, version(9, 9, 1), Arc::default());
+        assert_eq!((main_at(&index, 9), index.live_keys()), (Some(9), 1));
     }
 
     #[test]
@@ -469,7 +501,7 @@ mod tests {
         index.add(&key, version(2, 2, 1), None);
         index.add(&key, version(3, 0, 0), None);
         index.compact(None, 10, 5, &mut Vec::new());
-        assert!(index.newest(b"a").is_none());
+        assert!(index.slot(b"a", &epoch::pin()).newest().is_none());
         index.add(&key, version(6, 6, 1), None);
         assert_eq!(main_at(&index, LATEST), Some(6));
     }

@@ -45,7 +45,8 @@ impl Fixture {
         let mut writer = Writer::new(&self.state);
         let mut results = Vec::new();
         for request in requests {
-            let incoming = apply::Incoming { request, index: 7, has_waiter: true };
+            let incoming =
+                apply::Incoming { request: &mut { request }, index: 7, has_waiter: true };
             results.push(match apply::apply(&mut writer, incoming, &mut Default::default()) {
                 Ok(applied) => Ok(applied),
                 Err(Failure::Rejected(error)) => Err(error),

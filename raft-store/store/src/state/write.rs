@@ -133,7 +133,9 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn put(&mut self, request: PutRequest) -> Result<PutResponse, Failure> {
         self.check_put(&request)?;
-        let newest = self.state.index.newest(&request.key);
+        let guard = crossbeam_epoch::pin();
+        let slot = self.state.index.slot(&request.key, &guard);
+        let newest = slot.newest();
         let found = newest.as_ref().and_then(|(.., found)| found.as_ref());
         let old = found.map(|found| self.value(found)).transpose()?;
         let lease = match &old {
@@ -159,7 +161,7 @@ impl<'a> Writer<'a> {
         // The cached value must not keep the whole log message alive.
         let stored = disk::decode(encoded.into())?;
         let kv = Arc::new(KeyValue { key: kv.key, ..stored });
-        self.state.index.add(&kv.key, version, Some(kv.clone()));
+        slot.add(&kv.key, version, kv.clone());
         self.move_lease(&kv.key, old.as_ref().map_or(0, |old| old.lease), lease);
         let prev_kv = old.as_ref().filter(|_| request.prev_kv).map(|old| KeyValue::clone(old));
         self.events.push(WatchEvent { kv, prev: old, deleted: false });
