@@ -296,6 +296,10 @@ impl Session {
                 break;
             }
         }
+        if self.pending.is_empty() {
+            // A watch waits for most of its life, and would keep the memory of its largest batch.
+            self.pending = VecDeque::new();
+        }
         single.or_else(|| (!frame.is_empty()).then(|| frame.freeze()))
     }
 
@@ -343,7 +347,7 @@ impl Session {
                         return None;
                     }
                     self.seen = self.seen.max(revision);
-                    self.pending.extend(events);
+                    self.pending = events.into();
                     None
                 }
                 Some(Batch::Compacted) => {
@@ -355,12 +359,9 @@ impl Session {
                     None
                 }
             },
-            () = tokio::time::sleep_until(self.bookmark_at) => {
+            () = tokio::time::sleep_until(self.bookmark_at.min(self.ends_at)) => {
+                self.over = self.ends_at <= self.bookmark_at;
                 self.bookmark_at = Instant::now() + BOOKMARK_INTERVAL;
-                self.mark()
-            }
-            () = tokio::time::sleep_until(self.ends_at) => {
-                self.over = true;
                 self.mark()
             }
             () = no_longer_served(&self.kind) => {
