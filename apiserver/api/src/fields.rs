@@ -8,13 +8,31 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
+/// Number of fields up to which comparing all their names is faster than the map's search: most differ in length.
+const MAX_SCANNED_FIELDS: usize = 16;
+
+/// The value of a field. Like [`Map::get`], but about twice as fast in the small maps that objects consist of.
+pub(crate) fn member<'a>(map: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+    if map.len() > MAX_SCANNED_FIELDS {
+        return map.get(name);
+    }
+    map.iter().find(|(own, _)| *own == name).map(|(_, value)| value)
+}
+
+fn member_mut<'a>(map: &'a mut Map<String, Value>, name: &str) -> Option<&'a mut Value> {
+    if map.len() > MAX_SCANNED_FIELDS {
+        return map.get_mut(name);
+    }
+    map.iter_mut().find(|(own, _)| *own == name).map(|(_, value)| value)
+}
+
 /// The value at a path. Unlike [`Value::pointer`], it allocates nothing.
 pub fn find<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
     if !path.starts_with('/') {
-        return if path.is_empty() { Some(object) } else { object.get(path) };
+        return if path.is_empty() { Some(object) } else { member(object.as_object()?, path) };
     }
     steps(path).try_fold(object, |value, step| match value {
-        Value::Object(map) => map.get(&*step),
+        Value::Object(map) => member(map, &step),
         Value::Array(items) => items.get(index(&step)?),
         _ => None,
     })
@@ -22,10 +40,14 @@ pub fn find<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
 
 fn find_mut<'a>(object: &'a mut Value, path: &str) -> Option<&'a mut Value> {
     if !path.starts_with('/') {
-        return if path.is_empty() { Some(object) } else { object.get_mut(path) };
+        return if path.is_empty() {
+            Some(object)
+        } else {
+            member_mut(object.as_object_mut()?, path)
+        };
     }
     steps(path).try_fold(object, |value, step| match value {
-        Value::Object(map) => map.get_mut(&*step),
+        Value::Object(map) => member_mut(map, &step),
         Value::Array(items) => items.get_mut(index(&step)?),
         _ => None,
     })
@@ -142,7 +164,7 @@ pub fn ensure_object<'a>(object: &'a mut Value, key: &str) -> Option<&'a mut Val
 /// Sets a field that is missing or null. Defaults of fields that are pointers in Go's types.
 pub fn set_if_null(object: &mut Value, key: &str, value: impl Into<Value>) {
     if let Value::Object(map) = object
-        && map.get(key).is_none_or(Value::is_null)
+        && member(map, key).is_none_or(Value::is_null)
     {
         map.insert(key.to_owned(), value.into());
     }
@@ -151,7 +173,7 @@ pub fn set_if_null(object: &mut Value, key: &str, value: impl Into<Value>) {
 /// Sets a field that is missing or zero. Defaults of fields that are plain values in Go's types.
 pub fn set_if_zero(object: &mut Value, key: &str, value: impl Into<Value>) {
     if let Value::Object(map) = object
-        && map.get(key).is_none_or(is_zero)
+        && member(map, key).is_none_or(is_zero)
     {
         map.insert(key.to_owned(), value.into());
     }
@@ -191,6 +213,18 @@ pub fn copy(object: &mut Value, from: &Value, path: &str) {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn fields_are_found_in_small_and_large_objects() {
+        for count in [1, MAX_SCANNED_FIELDS, MAX_SCANNED_FIELDS + 1] {
+            let mut object: Value = (0..count).map(|at| (format!("f{at}"), json!([at]))).collect();
+            for at in 0..count {
+                assert_eq!(integer(&object, &format!("/f{at}/0")), i64::try_from(at).ok());
+                assert_eq!(list_mut(&mut object, &format!("f{at}")), [json!(at)]);
+            }
+            assert!(!has(&object, "g0") && list_mut(&mut object, "g0").is_empty());
+        }
+    }
 
     #[test]
     fn a_path_is_a_name_or_a_pointer() {

@@ -41,7 +41,7 @@ pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value,
 /// Assigns `spec.replicas` to the manager of a scale request, if the field has an owner. Such entries have no time.
 fn scaled(ctx: &Ctx<'_>, old: &Value, new: &mut Value, manager: &str) {
     let replicas = "/fieldsV1/f:spec/f:replicas";
-    let owned = fields::list(old, PATH).iter().any(|entry| entry.pointer(replicas).is_some());
+    let owned = fields::list(old, PATH).iter().any(|entry| fields::find(entry, replicas).is_some());
     if !owned {
         fields::copy(new, old, PATH);
         return;
@@ -96,7 +96,7 @@ pub(crate) fn keep_times(new: &mut Value, old: &Value) {
         let same = before.iter().find(|old| {
             ["/manager", "/operation", "/subresource", "/apiVersion", "/fieldsV1"]
                 .iter()
-                .all(|path| old.pointer(path) == entry.pointer(path))
+                .all(|path| fields::find(old, path) == fields::find(entry, path))
         });
         if let Some(time) = same.and_then(|old| old.get("time")) {
             fields::set(entry, "/time", time.clone());

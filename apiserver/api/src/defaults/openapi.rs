@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    facts::{Node, Scalar, Ty},
+    facts::{Field, Node, Scalar, Ty},
     fields::is_zero,
     quantity::Quantity,
 };
@@ -15,21 +15,18 @@ const MILLI: i32 = -3;
 pub(super) fn set_defaults(ty: Ty<'_>, value: &mut Value, round: bool) {
     match (ty.node(), value) {
         (Node::Struct(s), Value::Object(map)) => {
-            for field in &s.fields {
-                match map.get_mut(field.json.as_ref()) {
-                    Some(Value::Null) | None => {}
-                    Some(found) => {
-                        let under = ty.at(field.ty);
-                        if !matches!(under.node(), Node::Scalar(_)) {
-                            set_defaults(under, found, round);
-                        }
-                        let zero = is_zero(found) && !field.pointer;
-                        if !zero {
-                            continue;
-                        }
-                    }
+            for (name, found) in map.iter_mut().filter(|(_, v)| v.is_object() || v.is_array()) {
+                if let Some(field) = s.field(name) {
+                    set_defaults(ty.at(field.ty), found, round);
                 }
-                if let Some(default) = field.default.as_ref().filter(|d| is_effective(d)) {
+            }
+            let has_default = |field: &Field| field.default.as_ref().is_some_and(is_effective);
+            for field in s.fields_where(&s.shortcuts.defaulted, has_default) {
+                let is_unset =
+                    |found: &Value| found.is_null() || (is_zero(found) && !field.pointer);
+                if let Some(default) = &field.default
+                    && map.get(field.json.as_ref()).is_none_or(is_unset)
+                {
                     map.insert(field.json.clone().into_owned(), default.clone());
                 }
             }

@@ -4,6 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::types::{Field, Node, Omit, Scalar, Struct, Ty, Unknown};
+use crate::fields::member;
 
 /// The zero value of a type, as Go encodes it.
 pub fn zero(ty: Ty<'_>) -> Value {
@@ -46,8 +47,9 @@ pub(crate) fn complete_fields(ty: Ty<'_>, s: &Struct, fields: &mut Map<String, V
     if preserves {
         return;
     }
-    for field in s.fields.iter().filter(|field| is_always_encoded(field, ty.at(field.ty))) {
-        if !fields.contains_key(field.json.as_ref()) {
+    let is_required = |field: &Field| is_always_encoded(field, ty.at(field.ty));
+    for field in s.fields_where(&s.shortcuts.always_encoded, is_required) {
+        if member(fields, &field.json).is_none() {
             fields.insert(field.json.to_string(), encoded_null(field, ty.at(field.ty)));
         }
     }

@@ -23,8 +23,8 @@ pub use self::{
     registry::Registry,
     resource::{Column, Gvk, Resource, Subresource, split_api_version},
     types::{
-        Embed, Field, List, ListType, Map, Member, Name, Node, Omit, Scalar, Struct, Ty, Type,
-        TypeId, Types, Unknown,
+        Embed, Field, List, ListType, Map, Member, Name, Node, Omit, Scalar, Shortcuts, Struct, Ty,
+        Type, TypeId, Types, Unknown,
     },
 };
 

@@ -185,8 +185,8 @@ fn build_type(raw: RawType<'static>) -> Type {
                     .map(|(number, ty)| Embed { number: *number, ty: TypeId(*ty) })
                     .collect(),
                 atomic: raw.atomic,
-                members: Vec::new(),
                 unknown: Unknown::Reject,
+                ..Struct::default()
             }
             .order(),
         ),

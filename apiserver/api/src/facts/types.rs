@@ -6,7 +6,7 @@
 //!
 //! Example: `registry().kind("apps", "v1", "Deployment")?` is a `Ty`; `.child("spec")` returns the field and its `Ty`.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{borrow::Cow, collections::HashMap, sync::OnceLock};
 
 use serde_json::Value;
 
@@ -52,6 +52,30 @@ pub struct Struct {
     /// Whether server-side apply replaces the object as a whole (`x-kubernetes-map-type: atomic`).
     pub atomic: bool,
     pub unknown: Unknown,
+    /// Derived from `fields` on first use, after which they must not change.
+    pub shortcuts: Shortcuts,
+}
+
+/// Small tables that spare a pass over a document the reading of all [`Field`]s of each struct, which are large.
+#[derive(Clone, Debug, Default)]
+pub struct Shortcuts {
+    /// A [`fingerprint`] of each field's name.
+    fingerprints: OnceLock<Box<[u32]>>,
+    /// Indexes of the fields that Go encodes even if they are nil or zero.
+    pub(crate) always_encoded: OnceLock<Box<[usize]>>,
+    /// Indexes of the fields with a default that isn't a zero value.
+    pub(crate) defaulted: OnceLock<Box<[usize]>>,
+}
+
+/// Number of fields up to which comparing all fingerprints is faster than a binary search.
+const MAX_SCANNED_FIELDS: usize = 128;
+
+/// A number that differs between most names.
+fn fingerprint(name: &str) -> u32 {
+    let bytes = name.as_bytes();
+    let at = |at: usize| bytes.get(at).copied().unwrap_or(0);
+    let length = bytes.len();
+    u32::from_le_bytes([length.to_le_bytes()[0], at(0), at(length / 2), at(length.wrapping_sub(1))])
 }
 
 /// A member of a protobuf message: an index into `fields` or `embeds`.
@@ -274,11 +298,24 @@ impl Struct {
 
     /// The field with a JSON name. Case matters.
     pub fn field(&self, json: &str) -> Option<&Field> {
-        // Comparing the first letters avoids most calls of `memcmp`.
-        let initial = |name: &str| name.as_bytes().first().copied();
-        let order =
-            |f: &Field| initial(&f.json).cmp(&initial(json)).then_with(|| (*f.json).cmp(json));
-        self.fields.get(self.fields.binary_search_by(order).ok()?)
+        if self.fields.len() > MAX_SCANNED_FIELDS {
+            return self.fields.get(self.fields.binary_search_by(|f| (*f.json).cmp(json)).ok()?);
+        }
+        let of_fields = || self.fields.iter().map(|field| fingerprint(&field.json)).collect();
+        let fingerprints = self.shortcuts.fingerprints.get_or_init(of_fields);
+        let wanted = fingerprint(json);
+        let mut fields = fingerprints.iter().zip(&self.fields);
+        fields.find(|(own, field)| **own == wanted && field.json == json).map(|(_, field)| field)
+    }
+
+    /// The fields with a property. `known` is the [shortcut](Shortcuts) that remembers them.
+    pub(crate) fn fields_where<'a>(
+        &'a self,
+        known: &'a OnceLock<Box<[usize]>>,
+        has_property: impl Fn(&Field) -> bool,
+    ) -> impl Iterator<Item = &'a Field> {
+        let find = || (0..self.fields.len()).filter(|at| has_property(&self.fields[*at])).collect();
+        known.get_or_init(find).iter().map(|at| &self.fields[*at])
     }
 }
 

@@ -130,12 +130,11 @@ pub fn qualified_name(text: &str) -> Vec<String> {
     let rule = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end \
                 with an alphanumeric character";
     let regex = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
-    let shape = mismatch(rule, &["MyName", "my.name", "123-abc"], regex);
-    let parts: Vec<&str> = text.split('/').collect();
+    let shape = || mismatch(rule, &["MyName", "my.name", "123-abc"], regex);
     let mut out = Vec::new();
-    let name = match parts.as_slice() {
-        [name] => *name,
-        [prefix, name] => {
+    let name = match text.split_once('/') {
+        None => text,
+        Some((prefix, name)) if !name.contains('/') => {
             if prefix.is_empty() {
                 out.push("prefix part must be non-empty".to_owned());
             } else {
@@ -143,9 +142,10 @@ pub fn qualified_name(text: &str) -> Vec<String> {
                     subdomain(prefix, "bytes").iter().map(|why| format!("prefix part {why}")),
                 );
             }
-            *name
+            name
         }
-        _ => {
+        Some(_) => {
+            let shape = shape();
             return vec![format!(
                 "a valid label key {shape} with an optional DNS subdomain prefix and '/' (e.g. \
                  'example.com/MyName')"
@@ -158,7 +158,7 @@ pub fn qualified_name(text: &str) -> Vec<String> {
         out.push(format!("name part {}", too_long(MAX_LABEL, "bytes")));
     }
     if !matches(name, alnum, word, alnum) {
-        out.push(format!("name part {shape}"));
+        out.push(format!("name part {}", shape()));
     }
     out
 }

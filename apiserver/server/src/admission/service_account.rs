@@ -49,8 +49,9 @@ impl Plugin for ServiceAccount {
         fields::set(pod, "/spec/serviceAccount", name.as_str());
         let account = find_account(review, pod, &name).await?;
         let automount = "/automountServiceAccountToken";
-        let wanted = pod.pointer("/spec/automountServiceAccountToken").and_then(Value::as_bool);
-        let wanted = wanted.or_else(|| account.pointer(automount).and_then(Value::as_bool));
+        let wanted =
+            fields::find(pod, "/spec/automountServiceAccountToken").and_then(Value::as_bool);
+        let wanted = wanted.or_else(|| fields::find(&account, automount).and_then(Value::as_bool));
         if wanted.unwrap_or(true) {
             mount(pod);
         }

@@ -125,12 +125,15 @@ pub(crate) fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(
     }
     ctx.kind.strategy.prepare_update(ctx, object, old);
     canonical(ctx, object)?;
+    if *ctx.subresource == Subresource::Status {
+        return Ok(());
+    }
     let form = |object| ctx.kind.strategy.validated_form(object);
     is_counted |= match form(&*object).zip(form(old)) {
         Some(((_, new), (_, old))) => counts(rules.generation, &new, &old),
         None => counts(rules.generation, object, old),
     };
-    if *ctx.subresource != Subresource::Status && is_counted {
+    if is_counted {
         let generation = fields::integer(old, "/metadata/generation").unwrap_or(0);
         fields::set(object, "/metadata/generation", generation + 1);
     }

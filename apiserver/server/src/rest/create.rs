@@ -15,6 +15,7 @@ use crate::strategy::Ctx;
 
 /// Attempts after conflicts about generated names, addresses and quotas.
 const ATTEMPTS: usize = 16;
+const MANAGED_FIELDS: &str = "/metadata/managedFields";
 
 /// Origin of a new object.
 pub(crate) enum Source {
@@ -49,11 +50,13 @@ pub(crate) async fn run(
     let is_generated = before::generate_name(&mut object);
     admit(call, &ctx, &mut object, manager.as_deref()).await?;
     // Further attempts are rare, and text is cheaper to keep than a copy of the tree.
-    let admitted = serde_json::to_vec(&object).map_err(internal)?;
+    let admitted = without_managed_fields(&mut object)?;
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            object = serde_json::from_slice(&admitted).map_err(internal)?;
+            let again = serde_json::from_slice(&admitted).map_err(internal)?;
+            let tried = std::mem::replace(&mut object, again);
+            fields::copy(&mut object, &tried, MANAGED_FIELDS);
             if is_generated {
                 fields::remove(&mut object, "/metadata/name");
                 before::generate_name(&mut object);
@@ -89,6 +92,17 @@ pub(crate) async fn run(
         }
     }
     Err(last.unwrap_or_else(|| Status::internal("too much contention, try again")))
+}
+
+/// Encodes an object without its managed fields, which are about half of it and which no attempt changes.
+fn without_managed_fields(object: &mut Value) -> Result<Vec<u8>, Status> {
+    let managed = fields::remove(object, MANAGED_FIELDS);
+    let mut text = Vec::with_capacity(4096);
+    serde_json::to_writer(&mut text, object).map_err(internal)?;
+    if let Some(managed) = managed {
+        fields::set(object, MANAGED_FIELDS, managed);
+    }
+    Ok(text)
 }
 
 fn internal(error: serde_json::Error) -> Status {

@@ -238,6 +238,11 @@ impl Patcher<'_> {
                 let mut new = strategic::apply(ty, live, patch).map_err(refused)?;
 
                 let quote = |_: &Value| strategic::printed(ty, live, patch);
+                let keeps = |key| fields::find(&new, key) == fields::find(live, key);
+                if keeps("/apiVersion") && keeps("/kind") && self.complete(&mut new) {
+                    self.settle(&mut new)?;
+                    return Ok(new);
+                }
                 patch::convertible(ty, &new).map_err(|why| unfit(&quote(&new), &why))?;
                 // A strategic merge patch can't change apiVersion and kind.
                 for key in ["/apiVersion", "/kind"] {
@@ -272,19 +277,24 @@ impl Patcher<'_> {
         }
     }
 
+    /// Decodes a patched document of the request's kind without a copy, if there is nothing to report about it.
+    fn complete(&self, new: &mut Value) -> bool {
+        let is_complete = self.call.kind.is_built_in()
+            && !matches!(fields::text(new, "/apiVersion"), "" | "/")
+            && self.problems.is_empty()
+            && codec::complete_in_place(self.call.kind.ty(), new);
+        if is_complete {
+            self.call.empty_lists.lock().clear();
+        }
+        is_complete
+    }
+
     /// Decodes a patched document; errors quote it.
     fn decode(&self, mut new: Value, quote: &dyn Fn(&Value) -> String) -> Result<Value, Status> {
         if let Some(why) = self.wrong_kind(&new) {
             return Err(unfit(&quote(&new), &why));
         }
-        let is_typed =
-            self.call.kind.is_built_in() && !matches!(fields::text(&new, "/apiVersion"), "" | "/");
-        // Nothing needs to be quoted then, so the document needs no copy.
-        if is_typed
-            && self.problems.is_empty()
-            && codec::complete_in_place(self.call.kind.ty(), &mut new)
-        {
-            self.call.empty_lists.lock().clear();
+        if self.complete(&mut new) {
             return Ok(new);
         }
         let entries = fields::get(&new, "/metadata/managedFields").as_array();

@@ -82,7 +82,9 @@ fn spec(spec: &Value, path: &str, out: &mut Vec<String>) {
             out.push(format!("{path}.nodeSelector[{key}]: {why}"));
         }
     }
-    affinity(get(spec, "affinity"), &format!("{path}.affinity"), out);
+    if let Some(given) = spec.get("affinity") {
+        affinity(given, &format!("{path}.affinity"), out);
+    }
     spread(spec, path, out);
     repeated(spec, path, out);
     addresses(spec, path, out);
@@ -182,7 +184,7 @@ fn addresses(spec: &Value, path: &str, out: &mut Vec<String>) {
 
 fn container(container: &Value, path: &str, out: &mut Vec<String>) {
     for key in ["limits", "requests"] {
-        let amounts = get(container, &format!("/resources/{key}")).as_object();
+        let amounts = get(get(container, "resources"), key).as_object();
         for (name, value) in
             amounts.into_iter().flatten().filter(|(name, _)| resource_list::is_bytes(name))
         {
@@ -195,13 +197,12 @@ fn container(container: &Value, path: &str, out: &mut Vec<String>) {
     let mut seen: Vec<&str> = Vec::new();
     for (index, variable) in list(container, "env").iter().enumerate() {
         let name = text(variable, "name");
-        let reference = format!("$({name})");
-        let value = text(variable, "value");
         // A variable can extend the previous one.
-        let extends = get(variable, "valueFrom").is_null()
-            && value != reference
-            && value.contains(&reference);
-        if seen.contains(&name) && !extends {
+        let extends = || {
+            let (reference, value) = (format!("$({name})"), text(variable, "value"));
+            get(variable, "valueFrom").is_null() && value != reference && value.contains(&reference)
+        };
+        if seen.contains(&name) && !extends() {
             out.push(format!(
                 "{path}.env[{index}]: hides previous definition of {name:?}, which may be dropped \
                  when using apply"

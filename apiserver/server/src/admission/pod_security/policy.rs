@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use api::fields;
 use api::status::FieldError;
 use serde_json::Value;
 
@@ -70,7 +71,7 @@ impl fmt::Display for Policy {
 }
 
 fn label<'a>(namespace: &'a Value, name: &str) -> Option<&'a str> {
-    let labels = namespace.pointer("/metadata/labels")?;
+    let labels = fields::find(namespace, "/metadata/labels")?;
     labels.get(format!("{PREFIX}{name}"))?.as_str()
 }
 

@@ -104,7 +104,7 @@ impl Strategy for Pod {
                 }
             }
             Subresource::EphemeralContainers => {
-                let added = object.pointer("/spec/ephemeralContainers").cloned();
+                let added = fields::find(object, "/spec/ephemeralContainers").cloned();
                 change::restore_all(object, old);
                 match added {
                     Some(added) => fields::set(object, "/spec/ephemeralContainers", added),
@@ -148,7 +148,7 @@ impl Strategy for Pod {
 /// PersistentVolumeClaims.
 fn needs_at_most_one_instance(object: &Value) -> bool {
     let any = |path: &str, is: fn(&Value) -> bool| {
-        object.pointer(path).and_then(Value::as_array).is_some_and(|all| all.iter().any(is))
+        fields::find(object, path).and_then(Value::as_array).is_some_and(|all| all.iter().any(is))
     };
     any("/metadata/ownerReferences", |owner| {
         owner["controller"] == true && owner["kind"] == "StatefulSet"

@@ -9,7 +9,7 @@ const QOS_RESOURCES: [&str; 2] = ["cpu", "memory"];
 
 /// `Guaranteed`, `Burstable` or `BestEffort`.
 pub(super) fn class(pod: &Value) -> &'static str {
-    let own = pod.pointer("/spec/resources");
+    let own = fields::find(pod, "/spec/resources");
     let own = own.filter(|r| has_quantity(r, "/requests") || has_quantity(r, "/limits"));
     let parts: Vec<&Value> = match own {
         Some(own) => vec![own],
@@ -37,7 +37,7 @@ fn has_quantity(resources: &Value, path: &str) -> bool {
 
 /// Quantity of a resource; `None` for zero. Stored quantities are canonical, so that they can be compared as strings.
 fn quantity<'a>(resources: &'a Value, path: &str, name: &str) -> Option<&'a str> {
-    let quantity = resources.pointer(path)?.get(name)?.as_str()?;
+    let quantity = fields::find(resources, path)?.get(name)?.as_str()?;
     (quantity != "0").then_some(quantity)
 }
 
