@@ -16,22 +16,25 @@ use tokio::process::{Child, Command};
 use tonic::transport::Channel;
 
 /// Commit that wrote version 1 of the storage format.
-const FIRST: &str = "d142cdf";
+const FORMAT_1: &str = "d142cdf";
+/// Commit that wrote version 2, which differs in the store's log only. All data of its store is in the log.
+const FORMAT_2: &str = "fe96475";
 
-fn file(name: &str) -> PathBuf {
-    repository_file("tests/released").join(format!("{FIRST}-{name}"))
+fn file(commit: &str, name: &str) -> PathBuf {
+    repository_file("tests/released").join(format!("{commit}-{name}"))
 }
 
-fn json(name: &str) -> Result<Value> {
-    Ok(serde_json::from_slice(&std::fs::read(file(name))?)?)
+fn json(commit: &str, name: &str) -> Result<Value> {
+    Ok(serde_json::from_slice(&std::fs::read(file(commit, name))?)?)
 }
 
 /// Unpacks a data directory into a temporary one, and returns both. The temporary one stays unless it is closed: after a
 /// failure it has the log, and may contain mounts.
-fn unpack(name: &str) -> Result<(TempDir, PathBuf)> {
+fn unpack(commit: &str, name: &str) -> Result<(TempDir, PathBuf)> {
     let mut root = TempDir::with_prefix(format!("trireme-suite-released-{name}-"))?;
     root.disable_cleanup(true);
-    let archive = zstd::Decoder::new(std::fs::File::open(file(&format!("{name}.tar.zst")))?)?;
+    let archive =
+        zstd::Decoder::new(std::fs::File::open(file(commit, &format!("{name}.tar.zst")))?)?;
     tar::Archive::new(archive).unpack(&root)?;
     let dir = std::fs::read_dir(&root)?.next().context("the archive holds a directory")??;
     Ok((root, dir.path()))
@@ -47,7 +50,7 @@ fn start(args: &[String], log: &Path) -> Result<Child> {
 
 #[tokio::test]
 async fn released_commands_and_flags_still_exist() -> Result<()> {
-    for (command, offered) in json("commands.json")?.as_object().context("commands")? {
+    for (command, offered) in json(FORMAT_1, "commands.json")?.as_object().context("commands")? {
         let help = Command::new(binary()).args(command.split_whitespace()).arg("--help").output();
         let help = String::from_utf8(help.await?.stdout)?;
         let words: BTreeSet<&str> =
@@ -62,8 +65,20 @@ async fn released_commands_and_flags_still_exist() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn store_opens_data_of_a_released_version() -> Result<()> {
-    let (root, dir) = unpack("store")?;
+async fn store_opens_data_of_each_released_format() -> Result<()> {
+    for commit in [FORMAT_1, FORMAT_2] {
+        let (root, dir) = unpack(commit, "store")?;
+        // The second start reads what the first has converted.
+        for _ in 0..2 {
+            check_store(commit, &dir).await?;
+        }
+        root.close()?;
+    }
+    Ok(())
+}
+
+/// Starts a store, compares its keys with the released ones, and kills it.
+async fn check_store(commit: &str, dir: &Path) -> Result<()> {
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     let url = format!("http://127.0.0.1:{port}");
     let args = [
@@ -81,7 +96,7 @@ async fn store_opens_data_of_a_released_version() -> Result<()> {
         Some(KvClient::new(channel).range(request.clone()).await.ok()?.into_inner())
     })
     .await;
-    let expected = json("store.json")?;
+    let expected = json(commit, "store.json")?;
     let expected = expected["kvs"].as_array().context("keys")?;
     let text = |bytes: &[u8]| Value::from(STANDARD.encode(bytes));
     let found: Vec<[Value; 5]> = response
@@ -100,9 +115,8 @@ async fn store_opens_data_of_a_released_version() -> Result<()> {
                 .map(|name| kv[name].clone())
         })
         .collect();
-    assert_eq!(found, expected);
-    store.kill().await?;
-    Ok(root.close()?)
+    assert_eq!(found, expected, "{commit}");
+    Ok(store.kill().await?)
 }
 
 /// Whether a value still has everything of a released one. Objects of the system may have gained fields.
@@ -117,7 +131,7 @@ fn contains(now: &Value, released: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn masters_keep_all_objects_of_a_released_version() -> Result<()> {
-    let (root, dir) = unpack("dev")?;
+    let (root, dir) = unpack(FORMAT_1, "dev")?;
     let args = ["dev", "--masters=3", "--nodes=2", "--api-port=0"].map(str::to_owned);
     let args = [&args[..], &[format!("--data-dir={}", dir.display())]].concat();
     let log = dir.with_extension("log");
@@ -129,7 +143,7 @@ async fn masters_keep_all_objects_of_a_released_version() -> Result<()> {
     let kubectl = Kubectl::new(dir.join("kubeconfig"));
     let mut kinds: BTreeMap<String, BTreeMap<(String, String), Value>> = BTreeMap::new();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let objects = json("objects.json")?;
+    let objects = json(FORMAT_1, "objects.json")?;
     for object in objects.as_array().context("objects")? {
         let kind = text(&object[0]);
         if !kinds.contains_key(&kind) {
