@@ -76,6 +76,12 @@ const LOADS: &[Load] = &[
         args: &["range", "foo", "--consistency=s", "--total=20000"],
     },
     Load {
+        name: "range, serializable, 1000 clients",
+        clients: 1000,
+        connections: 100,
+        args: &["range", "foo", "--consistency=s", "--total=20000"],
+    },
+    Load {
         name: "lease keep-alive, 100 clients",
         clients: 100,
         connections: 10,
