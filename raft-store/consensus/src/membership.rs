@@ -24,7 +24,7 @@ use crate::{
     leadership::Leader,
     peers::{Peers, check_response},
     replica::Replica,
-    types::{Membership, Node, TypeConfig},
+    types::{LogId, Membership, Node, TypeConfig},
 };
 
 /// Time for a change, elections and other changes included.
@@ -130,7 +130,7 @@ impl MembershipChanges {
                 check_new(&membership, &member)?;
                 let id = member.id;
                 let written = self.replica.raft.add_learner(id, node(member), false).await;
-                written.map(|_| ()).map_err(change_error)
+                self.wait_until_visible(written.map_err(change_error)?.log_id).await
             }
             Change::Promote(id) => {
                 self.check_promotion(&membership, id)?;
@@ -171,7 +171,16 @@ impl MembershipChanges {
 
     async fn write(&self, change: ChangeMembers<u64, Node>, retain: bool) -> Result<(), Error> {
         let written = self.replica.raft.change_membership(change, retain).await;
-        written.map(|_| ()).map_err(change_error)
+        self.wait_until_visible(written.map_err(change_error)?.log_id).await
+    }
+
+    /// Waits until [`Replica::membership`] has the change of this entry, against which the next one is checked. openraft
+    /// may respond before it publishes its metrics.
+    async fn wait_until_visible(&self, entry: LogId) -> Result<(), Error> {
+        let wait = self.replica.raft.wait(None);
+        let visible =
+            wait.metrics(|now| *now.membership_config.log_id() >= Some(entry), "membership");
+        visible.await.map(drop).map_err(|_| Error::Stopped)
     }
 
     fn check_promotion(&self, membership: &Membership, id: u64) -> Result<(), Error> {
