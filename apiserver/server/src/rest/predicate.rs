@@ -4,6 +4,7 @@ use api::selector::{Fields, Labels};
 use api::status::Status;
 use memchr::memmem::Finder;
 use serde_json::{Map, Value, json};
+use std::borrow::Cow;
 
 use super::list_options::ListOptions;
 use crate::document;
@@ -11,10 +12,16 @@ use crate::kind::Kind;
 use crate::selector_index::{Attribute, Term};
 use crate::strategy::{FieldSelectorError, Rules};
 
+/// [`Rules::field_value`].
+type FieldValue = fn(&Value, &str) -> Option<String>;
+
 /// Compiled selectors. They parse stored objects only as far as needed.
 #[derive(Debug)]
 pub(crate) struct Predicate {
-    rules: Rules,
+    // Of the kind's `Rules`, which are large: each watch has a predicate.
+    field_label: fn(&str) -> Cow<'_, str>,
+    field_value: FieldValue,
+    indexed_field: Option<&'static str>,
     labels: Option<Labels>,
     fields: Option<Fields>,
     /// A selector names fields other than name and namespace, so that objects must be parsed whole.
@@ -43,7 +50,9 @@ impl Predicate {
         let terms = if kind.has_conversion_webhook() { Vec::new() } else { terms(&rules, options) };
         Ok(Self {
             terms,
-            rules,
+            field_label: rules.field_label,
+            field_value: rules.field_value,
+            indexed_field: rules.indexed_field,
             labels: options.labels.clone(),
             fields: options.fields.clone(),
             deep,
@@ -95,7 +104,7 @@ impl Predicate {
 
     /// [`matches`](Self::matches) for any field. Parses only the value of the indexed field if there is no other.
     fn matches_stored_fields(&self, stored: &[u8]) -> Result<bool, serde_json::Error> {
-        let only_indexed = self.fields.as_ref().zip(self.rules.indexed_field);
+        let only_indexed = self.fields.as_ref().zip(self.indexed_field);
         match only_indexed.filter(|(fields, indexed)| fields.paths().all(|path| path == *indexed)) {
             Some((fields, indexed)) if self.labels.is_none() => {
                 let value = document::text_at(stored, indexed)?;
@@ -107,7 +116,9 @@ impl Predicate {
 
     /// Whether a parsed object is selected.
     fn matches_object(&self, object: &Value) -> bool {
-        self.matches_with(&object["metadata"]["labels"], |label| value(&self.rules, object, label))
+        self.matches_with(&object["metadata"]["labels"], |label| {
+            value(self.field_value, object, label)
+        })
     }
 
     /// Whether an object with these [`attributes`] is selected.
@@ -120,9 +131,10 @@ impl Predicate {
     fn matches_with(&self, labels: &Value, field: impl Fn(&str) -> String) -> bool {
         let labelled = self.labels.as_ref().is_none_or(|wanted| wanted.matches_value(Some(labels)));
         labelled
-            && self.fields.as_ref().is_none_or(|fields| {
-                fields.matches(|label| field(&(self.rules.field_label)(label)))
-            })
+            && self
+                .fields
+                .as_ref()
+                .is_none_or(|fields| fields.matches(|label| field(&(self.field_label)(label))))
     }
 
     /// The rest of the selectors for a range that has only the object of the selected name.
@@ -175,14 +187,14 @@ pub(crate) fn attributes(kind: &Kind, stored: &[u8], is_deep: bool) -> Option<Va
     }
     let object: &Value = &serde_json::from_slice(stored).ok()?;
     let rules = kind.strategy.rules();
-    let field = |label: &str| (label.to_owned(), value(&rules, object, label).into());
+    let field = |label: &str| (label.to_owned(), value(rules.field_value, object, label).into());
     let fields: Map<String, Value> = kind.selectable_fields().map(field).collect();
     Some(json!({"labels": object["metadata"]["labels"], "fields": fields}))
 }
 
 /// Value of a selectable field.
-fn value(rules: &Rules, object: &Value, label: &str) -> String {
-    (rules.field_value)(object, label).unwrap_or_else(|| {
+fn value(field_value: FieldValue, object: &Value, label: &str) -> String {
+    field_value(object, label).unwrap_or_else(|| {
         match label.split('.').fold(object, |value, key| &value[key]) {
             Value::String(text) => text.clone(),
             Value::Null => String::new(),
@@ -264,7 +276,7 @@ mod tests {
     fn field_aliases_of_one_kind_do_not_apply_to_others() {
         let route = json!({"spec": {"host": "example.com"}, "source": "git"});
         let values = ["spec.host", "source", "spec.hostNetwork"];
-        let values = values.map(|label| value(&Rules::DEFAULT, &route, label));
+        let values = values.map(|label| value(Rules::DEFAULT.field_value, &route, label));
         assert_eq!(values, ["example.com", "git", ""]);
     }
 

@@ -167,7 +167,7 @@ struct Session {
     bookmark_at: Instant,
     ends_at: Instant,
     shutdown: stdx::Shutdown,
-    failure: Option<Status>,
+    failure: Option<Box<Status>>,
     over: bool,
 }
 
@@ -204,7 +204,7 @@ impl Session {
 
     fn failed(call: &Call, options: &ListOptions, predicate: Predicate, status: Status) -> Self {
         let mut session = Self::new(call, options, predicate, None);
-        session.failure = Some(status);
+        session.failure = Some(Box::new(status));
         session
     }
 
@@ -245,7 +245,7 @@ impl Session {
                 Ok(frame) if frame.is_empty() => {}
                 Ok(frame) => return Some(frame),
                 Err(status) => {
-                    self.failure = Some(status);
+                    self.failure = Some(Box::new(status));
                     break;
                 }
             }
@@ -343,7 +343,7 @@ impl Session {
             batch = watch.next() => match batch {
                 Some(Batch::Events { revision, mut events }) => {
                     if let Err(status) = Box::pin(convert(&self.kind, &mut events)).await {
-                        self.failure = Some(status);
+                        self.failure = Some(Box::new(status));
                         return None;
                     }
                     self.seen = self.seen.max(revision);
@@ -351,7 +351,7 @@ impl Session {
                     None
                 }
                 Some(Batch::Compacted) => {
-                    self.failure = Some(expired(self.seen));
+                    self.failure = Some(Box::new(expired(self.seen)));
                     None
                 }
                 None => {
