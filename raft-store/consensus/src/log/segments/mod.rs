@@ -5,7 +5,7 @@
 //! * A *frame* holds the changes of one write, with [checksums](frame). It is synced before the next one is written.
 //! * A *segment* is a numbered file of frames. The *tail* is the newest segment, the only one that is written.
 //! * *Padding* is zeros behind the last frame. A frame that overwrites padding changes neither the length of the file
-//!   nor its blocks, so its sync is one write to the disk, without the file system's metadata.
+//!   nor its blocks, so the file system needn't record them in its sync.
 //!
 //! # Example
 //!
@@ -17,7 +17,8 @@
 //!
 //! All frames are read again to build the [index]. Only the last frame of the tail can be torn; it is cut off. Any other
 //! frame that isn't intact, and a missing segment, make the log unusable. Damage to the last frame looks like a torn
-//! write, and a missing tail like a shorter log: the [acknowledged position](super::acknowledged) detects both.
+//! write, and a missing tail like a shorter log: the [acknowledged position](super::acknowledged) detects both if
+//! entries are lost, but not if only a vote or another note is.
 
 mod frame;
 #[cfg(test)]
