@@ -2,8 +2,10 @@
 //! death of masters. TLS is end to end between client and master.
 //!
 //! Connections to a master that lost its network stay open, so masters in use are probed: at most 175 ms after the
-//! failure their clients are disconnected and reconnect to another master.
+//! failure their clients are disconnected and reconnect to another master. A master that refuses connections keeps the
+//! open ones: it is finishing their requests before it stops, or its kernel has closed them already.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,21 +23,37 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(75);
 /// Probes of masters in use per probe of an idle one.
 const PROBES_PER_IDLE_PROBE: u32 = 8;
 
+/// Outcome of a connection attempt, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Health {
+    Accepting,
+    Refusing,
+    Unreachable,
+}
+
 /// A master behind the load balancer.
 struct Backend {
     addr: SocketAddr,
-    /// Whether the last connection attempt succeeded; open connections subscribe to it.
-    alive: watch::Sender<bool>,
+    /// Outcome of the last connection attempt; open connections subscribe to it.
+    health: watch::Sender<Health>,
 }
 
 impl Backend {
-    /// Connects and records the outcome; a failure closes the open connections.
+    fn new(addr: SocketAddr) -> Self {
+        Self { addr, health: watch::Sender::new(Health::Accepting) }
+    }
+
+    /// Connects and records the outcome; if the master is unreachable, that closes the open connections.
     async fn connect(&self) -> Option<TcpStream> {
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(self.addr)).await;
-        let stream = connected.ok().and_then(Result::ok);
-        let alive = stream.is_some();
-        self.alive.send_if_modified(|was| std::mem::replace(was, alive) != alive);
-        stream
+        let health = match connected.as_ref().map(|result| result.as_ref().map_err(|e| e.kind())) {
+            Ok(Ok(_)) => Health::Accepting,
+            // A listener that closes resets the connections that it has not accepted yet.
+            Ok(Err(ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset)) => Health::Refusing,
+            Ok(Err(_)) | Err(_) => Health::Unreachable,
+        };
+        self.health.send_if_modified(|was| std::mem::replace(was, health) != health);
+        connected.ok()?.ok()
     }
 
     /// Probes in a loop.
@@ -44,7 +62,7 @@ impl Backend {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for count in (0..PROBES_PER_IDLE_PROBE).cycle() {
             interval.tick().await;
-            if count == 0 || self.alive.receiver_count() > 0 {
+            if count == 0 || self.health.receiver_count() > 0 {
                 self.connect().await;
             }
         }
@@ -53,8 +71,7 @@ impl Backend {
 
 /// Serves until shutdown.
 pub(super) async fn serve(listener: TcpListener, masters: Vec<SocketAddr>, shutdown: Shutdown) {
-    let backends: Arc<[Backend]> =
-        masters.into_iter().map(|addr| Backend { addr, alive: watch::Sender::new(true) }).collect();
+    let backends: Arc<[Backend]> = masters.into_iter().map(Backend::new).collect();
     let preferred = Arc::new(AtomicUsize::new(0));
     let (probed, ending) = (backends.clone(), shutdown.clone());
     stdx::task::spawn("load-balancer-probes", async move {
@@ -79,16 +96,16 @@ async fn forward(mut client: TcpStream, backends: &[Backend], preferred: &Atomic
     let first = preferred.load(Ordering::Relaxed);
     let mut order: Vec<usize> =
         (0..backends.len()).map(|step| (first + step) % backends.len()).collect();
-    order.sort_by_key(|at| !*backends[*at].alive.borrow());
+    order.sort_by_key(|at| *backends[*at].health.borrow());
     for at in order {
         let Some(mut master) = backends[at].connect().await else { continue };
         preferred.store(at, Ordering::Relaxed);
         let (_, _) = (client.set_nodelay(true), master.set_nodelay(true));
-        let mut alive = backends[at].alive.subscribe();
+        let mut health = backends[at].health.subscribe();
         tokio::select! {
             // An I/O error closes the connection, like a regular end.
             _ = copy_bidirectional(&mut client, &mut master) => {}
-            _ = alive.wait_for(|alive| !alive) => {}
+            _ = health.wait_for(|health| *health == Health::Unreachable) => {}
         }
         return;
     }
@@ -128,5 +145,26 @@ mod tests {
         assert_eq!(stdx::wait::until_some("a master responds", ask).await, b'b');
         shutdown.trigger();
         serving.await.expect("ends");
+    }
+
+    #[tokio::test]
+    async fn a_master_that_stops_listening_keeps_its_connections() -> std::io::Result<()> {
+        let master = TcpListener::bind("127.0.0.1:0").await?;
+        let backends = Arc::new([Backend::new(master.local_addr()?)]);
+        let front = TcpListener::bind("127.0.0.1:0").await?;
+        let mut client = TcpStream::connect(front.local_addr()?).await?;
+        let (accepted, shared) = (front.accept().await?.0, backends.clone());
+        tokio::spawn(async move { forward(accepted, &*shared, &AtomicUsize::new(0)).await });
+        let (mut open, _) = master.accept().await?;
+        client.write_u8(b'?').await?;
+        assert_eq!(open.read_u8().await?, b'?');
+
+        drop(master);
+        let refused = || async { backends[0].connect().await.is_none().then_some(()) };
+        stdx::wait::until_some("the master refuses connections", refused).await;
+        tokio::task::yield_now().await;
+        open.write_u8(b'!').await?;
+        assert_eq!(client.read_u8().await?, b'!');
+        Ok(())
     }
 }
