@@ -23,19 +23,23 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use protocol_timeout::ProtocolTimeout;
 use rustls_pki_types::CertificateDer;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use tokio_util::task::TaskTracker;
 use write_coalescing::{CoalescedWrites, PendingRequests};
 
 /// Timeout of a TLS handshake.
@@ -45,6 +49,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(90);
 /// Time for open requests to finish at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for a new connection to deliver its first request at shutdown. The client may have sent it already, and
+/// couldn't tell whether it was executed.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// HTTP/2 streams per connection: each watch is a stream, and nodes hold many.
 const MAX_STREAMS: u32 = 4096;
 /// HTTP/2 flow-control window of a stream and of a connection, in bytes.
@@ -167,7 +174,8 @@ async fn accept<L, S, F>(
     S: Fn(PeerInfo, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
 {
-    let graceful = GracefulShutdown::new();
+    // Triggered after the listener is closed, so that a client that is sent away can't come back.
+    let (draining, open_connections) = (Shutdown::new(), TaskTracker::new());
     loop {
         let Some(slot) = shutdown.guard(limit.acquire(name)).await else { break };
         let Some(accepted) = shutdown.guard(listener.next()).await else { break };
@@ -180,31 +188,65 @@ async fn accept<L, S, F>(
                 continue;
             }
         };
-        let (security, service, watcher) = (security.clone(), service.clone(), graceful.watcher());
-        let shutdown = shutdown.clone();
+        let (security, service) = (security.clone(), service.clone());
+        let (drain, tracked) = (Drain::new(&draining), open_connections.token());
         crate::task::spawn("connection", async move {
             let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, open::<L>(stream, security));
-            match shutdown.guard(handshake).await {
+            match drain.guard(handshake).await {
                 Some(Ok(Ok(Accepted::Plain(stream)))) => {
                     let peer = PeerInfo { addr, is_secure: false, certs: Arc::default() };
-                    connection(stream, peer, watcher, service).await;
+                    connection(stream, peer, drain, service).await;
                 }
                 Some(Ok(Ok(Accepted::Tls(stream)))) => {
                     let certs = stream.get_ref().1.peer_certificates().unwrap_or_default();
                     let certs = certs.iter().map(|cert| cert.clone().into_owned()).collect();
                     let peer = PeerInfo { addr, is_secure: true, certs: Arc::new(certs) };
-                    connection(*stream, peer, watcher, service).await;
+                    connection(*stream, peer, drain, service).await;
                 }
                 Some(Ok(Err(error))) => rejected(name, addr, &error),
                 Some(Err(_)) => tracing::debug!(name, ?addr, "TLS handshake timed out"),
                 None => {}
             }
-            drop(slot);
+            drop((slot, tracked));
         });
     }
     drop(listener);
-    if tokio::time::timeout(DRAIN_TIMEOUT, graceful.shutdown()).await.is_err() {
+    draining.trigger();
+    open_connections.close();
+    if tokio::time::timeout(DRAIN_TIMEOUT, open_connections.wait()).await.is_err() {
         tracing::debug!("open requests aborted at shutdown");
+    }
+}
+
+/// Tells a connection when to stop taking requests.
+struct Drain {
+    draining: Shutdown,
+    accepted_at: Instant,
+    /// Holds a permit once a request has arrived.
+    has_request: Arc<Notify>,
+}
+
+impl Drain {
+    fn new(draining: &Shutdown) -> Self {
+        Self {
+            draining: draining.child(),
+            accepted_at: Instant::now(),
+            has_request: Arc::default(),
+        }
+    }
+
+    /// Runs a future until it completes or the connection has to stop; `None` in the latter case.
+    async fn guard<F: Future>(&self, future: F) -> Option<F::Output> {
+        let mut future = pin!(future);
+        if let Some(output) = self.draining.guard(&mut future).await {
+            return Some(output);
+        }
+        let deadline = self.accepted_at + FIRST_REQUEST_TIMEOUT;
+        tokio::select! {
+            biased;
+            output = future => Some(output),
+            _ = tokio::time::timeout_at(deadline, self.has_request.notified()) => None,
+        }
     }
 }
 
@@ -243,7 +285,7 @@ async fn open<L: Accept>(stream: L::Stream, security: Security) -> io::Result<Ac
 }
 
 /// Serves HTTP on a connection until it closes.
-async fn connection<I, S, F>(stream: I, peer: PeerInfo, watcher: Watcher, service: S)
+async fn connection<I, S, F>(stream: I, peer: PeerInfo, drain: Drain, service: S)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     S: Fn(PeerInfo, Request<Incoming>) -> F + Send + Sync + 'static,
@@ -263,7 +305,9 @@ where
     let stream =
         CoalescedWrites::new(ProtocolTimeout::new(stream, REQUEST_HEAD_TIMEOUT), pending.clone());
     let stream = DeferredPing::new(stream, is_http2.clone());
+    let has_request = drain.has_request.clone();
     let service = service_fn(move |request: Request<Incoming>| {
+        has_request.notify_one();
         is_http2.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
         // In a box: hyper and Tokio would move all its bytes several times, and keep them for a streamed body.
         let response = Box::pin(service(peer.clone(), request));
@@ -274,9 +318,16 @@ where
             Ok::<_, Infallible>(response)
         }
     });
-    let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
-    let watched = watcher.watch(serving.into_owned());
-    if let Err(error) = watched.await {
+    let mut serving = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    // The closure hides the connection's type, with which the compiler can't prove that this future is `Send`.
+    let served = drain.guard(poll_fn(|cx| serving.as_mut().poll(cx))).await;
+    let result = if let Some(result) = served {
+        result
+    } else {
+        serving.as_mut().graceful_shutdown();
+        serving.await
+    };
+    if let Err(error) = result {
         tracing::debug!(error = %error, "connection failed");
     }
 }

@@ -1,4 +1,4 @@
-//! TLS and plain text on one port, timeouts and the connection limit.
+//! TLS and plain text on one port, timeouts, the connection limit and shutdown.
 
 use super::*;
 use crate::pki::{Authority, CertSpec};
@@ -65,7 +65,7 @@ impl Accept for MemoryListener {
 }
 
 /// Serves in-memory connections; the returned function opens one.
-fn serve_in_memory<S, F>(limit: usize, service: S) -> impl Fn() -> DuplexStream
+fn serve_in_memory<S, F>(limit: usize, stop: Shutdown, service: S) -> impl Fn() -> DuplexStream
 where
     S: Fn(PeerInfo, Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
@@ -73,7 +73,7 @@ where
     let (sender, connections) = mpsc::unbounded_channel();
     let (connections, limit) =
         (MemoryListener(Mutex::new(connections)), ConnectionLimit::new(limit));
-    tokio::spawn(accept("test", connections, limit, Security::Plain, Shutdown::new(), service));
+    tokio::spawn(accept("test", connections, limit, Security::Plain, stop, service));
     move || {
         let (near, far) = duplex(1024);
         sender.send(far).unwrap();
@@ -83,7 +83,8 @@ where
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_without_a_complete_request_times_out() {
-    let connect = serve_in_memory(8, |_, _| async { Response::new(full("hello")) });
+    let connect =
+        serve_in_memory(8, Shutdown::new(), |_, _| async { Response::new(full("hello")) });
     let whole = "GET / HTTP/1.1\r\nhost: x\r\n\r\n";
     for begun in ["", "P", "PRI * HTTP/2.0\r\n", "GET / HTTP/1.1\r\nhost: x\r\n", whole] {
         let mut stream = connect();
@@ -96,11 +97,24 @@ async fn a_connection_without_a_complete_request_times_out() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_new_connection_gets_time_for_its_first_request_at_shutdown() {
+    let stop = Shutdown::new();
+    let connect = serve_in_memory(8, stop.clone(), |_, _| async { Response::new(full("hello")) });
+    let (late, mut silent) = (connect(), connect());
+    tokio::time::sleep(FIRST_REQUEST_TIMEOUT / 4).await;
+    stop.trigger();
+    tokio::time::sleep(FIRST_REQUEST_TIMEOUT / 4).await;
+    assert!(ask(late).await.ends_with("hello"));
+    let closed = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, silent.read_u8()).await;
+    assert_eq!(closed.expect("closed in time").unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
 #[tokio::test]
 async fn connections_beyond_the_limit_wait() {
     let open = Arc::new([const { AtomicUsize::new(0) }; 2]);
     let counted = open.clone();
-    let connect = serve_in_memory(2, move |_, _| {
+    let connect = serve_in_memory(2, Shutdown::new(), move |_, _| {
         let open = counted.clone();
         async move {
             let now = open[0].fetch_add(1, Ordering::Relaxed) + 1;

@@ -13,6 +13,8 @@ use tokio::{sync::Notify, time::timeout};
 /// Interval between probes of the current master.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A master that shuts down sends its clients away by itself, without breaking their open requests.
+const PROBE_PATH: &str = "/readyz?exclude=shutdown";
 
 /// Probes the current master until the client is dropped.
 pub(super) async fn run(shared: Weak<Shared>) {
@@ -47,7 +49,7 @@ impl Shared {
 
     async fn is_ready(&self, server: &Arc<Server>) -> bool {
         let mut request = Request::new(Bytes::new());
-        *request.uri_mut() = http::Uri::from_static("/readyz");
+        *request.uri_mut() = http::Uri::from_static(PROBE_PATH);
         if let Ok(Some(value)) = self.token.header() {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }

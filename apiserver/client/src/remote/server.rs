@@ -37,7 +37,7 @@ const MAX_AVOIDANCE: Duration = Duration::from_secs(5);
 
 /// Failure of a request.
 pub(super) enum Failure {
-    /// The request was not sent.
+    /// The request was not sent, or the master refused it unread.
     NotSent(Cause),
     /// The connection broke during the request.
     Broken(Cause),
@@ -133,15 +133,10 @@ impl Server {
         }
     }
 
-    /// Records a broken connection once, however many requests it interrupts.
-    fn connection_broke(&self, number: u64) {
+    /// Stops using a connection for new requests. Records the failure once, however many requests it affects.
+    fn retire(&self, connection: &Connection) {
         let mut state = self.state.lock();
-        if state.number != number {
-            return;
-        }
-        let known = state.connection.take();
-        if let Some(connection) = known {
-            connection.cut.cancel();
+        if state.connection.take_if(|known| known.number == connection.number).is_some() {
             state.record_failure();
         }
     }
@@ -192,7 +187,6 @@ impl Server {
     ) -> Result<Response<Body>, Failure> {
         let mut connection = self.connection().await.map_err(Failure::NotSent)?;
         let request = self.address(request).map_err(Failure::NotSent)?;
-        let number = connection.number;
         let response = connection.sender.try_send_request(request);
         let response = with_suspicion(response, suspicion);
         let response = tokio::select! {
@@ -208,10 +202,15 @@ impl Server {
                 Ok(response.map(|body| cuttable(body, connection.cut)))
             }
             Ok(Err(mut error)) => {
-                self.connection_broke(number);
+                self.retire(&connection);
                 let unsent = error.take_message().is_some();
-                let cause: Cause = Box::new(error.into_error());
-                Err(if unsent { Failure::NotSent(cause) } else { Failure::Broken(cause) })
+                let error = error.into_error();
+                // A master that stops gracefully still answers the requests that it has accepted.
+                if unsent || is_refused(&error) {
+                    return Err(Failure::NotSent(error.into()));
+                }
+                connection.cut.cancel();
+                Err(Failure::Broken(error.into()))
             }
             Err(_) => Err(Failure::Timeout(RESPONSE_TIMEOUT)),
         }
@@ -233,6 +232,17 @@ impl Server {
             .build()?;
         Ok(new)
     }
+}
+
+/// Whether the server has declared that it won't process a request (RFC 9113, 8.7). A `GOAWAY` fails only the streams
+/// after the last one that it names.
+fn is_refused(error: &hyper::Error) -> bool {
+    let cause =
+        std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());
+    cause.is_some_and(|cause| {
+        cause.is_remote()
+            && (cause.is_go_away() || cause.reason() == Some(h2::Reason::REFUSED_STREAM))
+    })
 }
 
 /// Notifies `suspicion` if a response is slow.
