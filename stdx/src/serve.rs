@@ -2,7 +2,8 @@
 //!
 //! A connection is closed if its TLS handshake takes longer than [`HANDSHAKE_TIMEOUT`] or no complete HTTP/1 request head
 //! arrives within [`REQUEST_HEAD_TIMEOUT`]. The number of open connections per endpoint is limited; further ones wait. At shutdown
-//! the listener closes first, then open requests may finish within [`DRAIN_TIMEOUT`].
+//! the listener closes first, then open requests may finish within [`DRAIN_TIMEOUT`]. New connections finish their
+//! handshake and get [`FIRST_REQUEST_TIMEOUT`] for a request.
 
 mod address;
 mod connection_limit;
@@ -11,11 +12,11 @@ mod protocol_timeout;
 mod write_coalescing;
 
 pub use address::{Address, Listener};
+pub use deferred_ping::DeferredPing;
 
 use crate::Shutdown;
 use bytes::Bytes;
 use connection_limit::ConnectionLimit;
-use deferred_ping::DeferredPing;
 use http::{Request, Response, Version};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
@@ -189,23 +190,22 @@ async fn accept<L, S, F>(
             }
         };
         let (security, service) = (security.clone(), service.clone());
-        let (drain, tracked) = (Drain::new(&draining), open_connections.token());
+        let (draining, tracked) = (draining.child(), open_connections.token());
         crate::task::spawn("connection", async move {
             let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, open::<L>(stream, security));
-            match drain.guard(handshake).await {
-                Some(Ok(Ok(Accepted::Plain(stream)))) => {
+            match handshake.await {
+                Ok(Ok(Accepted::Plain(stream))) => {
                     let peer = PeerInfo { addr, is_secure: false, certs: Arc::default() };
-                    connection(stream, peer, drain, service).await;
+                    connection(stream, peer, draining, service).await;
                 }
-                Some(Ok(Ok(Accepted::Tls(stream)))) => {
+                Ok(Ok(Accepted::Tls(stream))) => {
                     let certs = stream.get_ref().1.peer_certificates().unwrap_or_default();
                     let certs = certs.iter().map(|cert| cert.clone().into_owned()).collect();
                     let peer = PeerInfo { addr, is_secure: true, certs: Arc::new(certs) };
-                    connection(*stream, peer, drain, service).await;
+                    connection(*stream, peer, draining, service).await;
                 }
-                Some(Ok(Err(error))) => rejected(name, addr, &error),
-                Some(Err(_)) => tracing::debug!(name, ?addr, "TLS handshake timed out"),
-                None => {}
+                Ok(Err(error)) => rejected(name, addr, &error),
+                Err(_) => tracing::debug!(name, ?addr, "TLS handshake timed out"),
             }
             drop((slot, tracked));
         });
@@ -215,38 +215,6 @@ async fn accept<L, S, F>(
     open_connections.close();
     if tokio::time::timeout(DRAIN_TIMEOUT, open_connections.wait()).await.is_err() {
         tracing::debug!("open requests aborted at shutdown");
-    }
-}
-
-/// Tells a connection when to stop taking requests.
-struct Drain {
-    draining: Shutdown,
-    accepted_at: Instant,
-    /// Holds a permit once a request has arrived.
-    has_request: Arc<Notify>,
-}
-
-impl Drain {
-    fn new(draining: &Shutdown) -> Self {
-        Self {
-            draining: draining.child(),
-            accepted_at: Instant::now(),
-            has_request: Arc::default(),
-        }
-    }
-
-    /// Runs a future until it completes or the connection has to stop; `None` in the latter case.
-    async fn guard<F: Future>(&self, future: F) -> Option<F::Output> {
-        let mut future = pin!(future);
-        if let Some(output) = self.draining.guard(&mut future).await {
-            return Some(output);
-        }
-        let deadline = self.accepted_at + FIRST_REQUEST_TIMEOUT;
-        tokio::select! {
-            biased;
-            output = future => Some(output),
-            _ = tokio::time::timeout_at(deadline, self.has_request.notified()) => None,
-        }
     }
 }
 
@@ -284,8 +252,8 @@ async fn open<L: Accept>(stream: L::Stream, security: Security) -> io::Result<Ac
     }
 }
 
-/// Serves HTTP on a connection until it closes.
-async fn connection<I, S, F>(stream: I, peer: PeerInfo, drain: Drain, service: S)
+/// Serves HTTP on a connection until it closes. It stops taking requests when `draining` is triggered.
+async fn connection<I, S, F>(stream: I, peer: PeerInfo, draining: Shutdown, service: S)
 where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     S: Fn(PeerInfo, Request<Incoming>) -> F + Send + Sync + 'static,
@@ -305,9 +273,11 @@ where
     let stream =
         CoalescedWrites::new(ProtocolTimeout::new(stream, REQUEST_HEAD_TIMEOUT), pending.clone());
     let stream = DeferredPing::new(stream, is_http2.clone());
-    let has_request = drain.has_request.clone();
+    let first_request_due = Instant::now() + FIRST_REQUEST_TIMEOUT;
+    let has_request = Arc::new(Notify::new());
+    let arrived = has_request.clone();
     let service = service_fn(move |request: Request<Incoming>| {
-        has_request.notify_one();
+        arrived.notify_one();
         is_http2.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
         // In a box: hyper and Tokio would move all its bytes several times, and keep them for a streamed body.
         let response = Box::pin(service(peer.clone(), request));
@@ -319,13 +289,18 @@ where
         }
     });
     let mut serving = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    // The closure hides the connection's type, with which the compiler can't prove that this future is `Send`.
-    let served = drain.guard(poll_fn(|cx| serving.as_mut().poll(cx))).await;
-    let result = if let Some(result) = served {
-        result
-    } else {
-        serving.as_mut().graceful_shutdown();
-        serving.await
+    let stopping = async {
+        draining.triggered().await;
+        _ = tokio::time::timeout_at(first_request_due, has_request.notified()).await;
+    };
+    let result = tokio::select! {
+        biased;
+        // The closure hides the connection's type, with which the compiler can't prove that this future is `Send`.
+        result = poll_fn(|cx| serving.as_mut().poll(cx)) => result,
+        () = stopping => {
+            serving.as_mut().graceful_shutdown();
+            serving.await
+        }
     };
     if let Err(error) = result {
         tracing::debug!(error = %error, "connection failed");

@@ -3,7 +3,8 @@
 //! All requests go to one master while it is healthy, so that the watches and writes of a node see
 //! the same state. A master that refuses or breaks a connection, or stops responding, is abandoned
 //! at once: requests that were not executed, or are safe to repeat, continue at the next master,
-//! and its streams end so that their readers resume elsewhere.
+//! and its streams end so that their readers resume elsewhere. A master that stops gracefully gets no
+//! new requests, and finishes those that it has accepted.
 //!
 //! A master is unhealthy after a connection error, after an unanswered HTTP/2 ping ([`connect`]),
 //! or if its readiness probe fails while that of another master succeeds ([`probe`]). The last

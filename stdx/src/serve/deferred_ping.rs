@@ -18,9 +18,9 @@ const ACKNOWLEDGEMENT: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14,
 /// Longest time for which it is deferred.
 const MAX_DELAY: Duration = Duration::from_millis(100);
 
-/// A connection that defers the acknowledgement.
+/// A connection that defers the acknowledgement of gRPC's bandwidth probe until its next write.
 #[derive(Debug)]
-pub(super) struct DeferredPing<I> {
+pub struct DeferredPing<I> {
     inner: I,
     /// Only HTTP/2 flushes whenever its task wakes. A tunnel in an upgraded connection wouldn't notice the timer.
     is_http2: Arc<AtomicBool>,
@@ -31,7 +31,8 @@ pub(super) struct DeferredPing<I> {
 }
 
 impl<I: AsyncWrite + Unpin> DeferredPing<I> {
-    pub(super) fn new(inner: I, is_http2: Arc<AtomicBool>) -> Self {
+    /// Wraps a connection. Nothing is deferred while `is_http2` is false.
+    pub fn new(inner: I, is_http2: Arc<AtomicBool>) -> Self {
         Self { inner, is_http2, held: &[], timer: None }
     }
 

@@ -23,7 +23,7 @@ use url::{Host, Url};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout of the TLS and HTTP/2 handshakes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Idle time after which a connection with open streams is pinged.
+/// Time without a frame after which a connection is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which an unanswered ping closes the connection.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -127,6 +127,8 @@ where
         .initial_connection_window_size(CONNECTION_WINDOW)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
+        // hyper takes a connection for idle if it accepts no more requests and has one stream left.
+        .keep_alive_while_idle(true)
         .handshake(TokioIo::new(stream))
         .await?;
     stdx::task::spawn("client-connection", async move {

@@ -124,11 +124,11 @@ impl Server {
         self.state.lock().connection.as_ref().is_some_and(|one| !one.sender.is_closed())
     }
 
-    /// Closes the connection and all its streams.
+    /// Closes the connection and all its streams, unless the master is finishing them in a graceful stop.
     pub(super) fn abandon(&self) {
         let mut state = self.state.lock();
         state.record_failure();
-        if let Some(connection) = state.connection.take() {
+        if let Some(connection) = state.connection.take().filter(|one| !one.sender.is_closed()) {
             connection.cut.cancel();
         }
     }
@@ -186,6 +186,7 @@ impl Server {
         suspicion: &Notify,
     ) -> Result<Response<Body>, Failure> {
         let mut connection = self.connection().await.map_err(Failure::NotSent)?;
+        let has_body = !request.body().is_empty();
         let request = self.address(request).map_err(Failure::NotSent)?;
         let response = connection.sender.try_send_request(request);
         let response = with_suspicion(response, suspicion);
@@ -205,12 +206,14 @@ impl Server {
                 self.retire(&connection);
                 let unsent = error.take_message().is_some();
                 let error = error.into_error();
+                let is_refused = is_refused(&error);
                 // A master that stops gracefully still answers the requests that it has accepted.
-                if unsent || is_refused(&error) {
-                    return Err(Failure::NotSent(error.into()));
+                if !unsent && !is_refused {
+                    connection.cut.cancel();
                 }
-                connection.cut.cancel();
-                Err(Failure::Broken(error.into()))
+                let is_unprocessed = unsent || (is_refused && has_body);
+                let cause = error.into();
+                Err(if is_unprocessed { Failure::NotSent(cause) } else { Failure::Broken(cause) })
             }
             Err(_) => Err(Failure::Timeout(RESPONSE_TIMEOUT)),
         }
@@ -234,8 +237,8 @@ impl Server {
     }
 }
 
-/// Whether the server has declared that it won't process a request (RFC 9113, 8.7). A `GOAWAY` fails only the streams
-/// after the last one that it names.
+/// Whether the server has declared that it won't process a request (RFC 9113, 8.7). hyper also reports a `GOAWAY` that
+/// arrives just after it has sent the head. It doesn't send the body then, but a request without one is complete.
 fn is_refused(error: &hyper::Error) -> bool {
     let cause =
         std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<h2::Error>());

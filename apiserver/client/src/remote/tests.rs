@@ -67,25 +67,25 @@ async fn requests_fail_over_to_the_other_master_and_back() {
     }
 }
 
+/// Creates ten objects, and stops a server after the fifth.
+async fn create_during_stop(client: &Client, server: &Server, writer: usize) {
+    for number in 0..10 {
+        if number == 5 {
+            server.shutdown.trigger();
+        }
+        let body = config_map(&format!("{writer}-{number}"), "");
+        let path = "/api/v1/namespaces/shop/configmaps";
+        client.request(Method::POST, path, Some(&body)).await.expect("created once");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_graceful_stop_fails_no_create() {
     for _ in 0..20 {
         let cluster = Cluster::new();
         let (one, two) = (Server::start(&cluster).await, Server::start(&cluster).await);
         let client = client(&[&one, &two]);
-        let path = "/api/v1/namespaces/shop/configmaps";
-        let creates = (0..8).map(|writer| {
-            let (client, one) = (&client, &one);
-            async move {
-                for number in 0..10 {
-                    if number == 5 {
-                        one.shutdown.trigger();
-                    }
-                    let body = config_map(&format!("{writer}-{number}"), "");
-                    client.request(Method::POST, path, Some(&body)).await.expect("created once");
-                }
-            }
-        });
+        let creates = (0..8).map(|writer| create_during_stop(&client, &one, writer));
         futures::future::join_all(creates).await;
     }
 }
