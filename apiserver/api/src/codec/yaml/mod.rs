@@ -14,6 +14,7 @@
 mod alias;
 mod compose;
 mod decode;
+mod json_subset;
 mod line;
 mod properties;
 mod resolve;
@@ -42,6 +43,9 @@ pub(super) fn scan(bytes: &[u8]) -> Result<(Doc<'static>, Vec<String>), Error> {
 
 /// Parses a body to a value, without a type. Also returns an error about duplicate keys.
 pub(super) fn parse(bytes: &[u8]) -> Result<(Value, Vec<String>), Error> {
+    if let Some(value) = json_subset::parse(bytes) {
+        return Ok((value, Vec::new()));
+    }
     let (doc, problems) = scan(bytes)?;
     Ok((doc.into_plain_value(), problems))
 }

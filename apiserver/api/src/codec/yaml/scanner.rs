@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use super::{line::at_line, text::Text};
 
 /// Characters of a key without `? `, including the blanks before its colon.
-const MAX_KEY: usize = 1024;
+pub(super) const MAX_KEY: usize = 1024;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Token {
