@@ -3,14 +3,22 @@
 use serde_json::Value;
 
 use super::{
+    doc::Doc,
     error::Error,
-    typed::{Decoded, Strictness, decode},
+    in_place::{Regular, complete_regular},
+    typed::{Strictness, decode_doc},
 };
 use crate::facts::{Node, Omit, Ty, is_empty};
 
 /// Converts a value to canonical form. Unknown fields are dropped.
-pub fn canonicalize(ty: Ty<'_>, value: Value) -> Result<Value, Error> {
-    let Decoded { mut value, .. } = decode(ty, value, Vec::new(), Strictness::Ignore)?;
+pub fn canonicalize(ty: Ty<'_>, mut value: Value) -> Result<Value, Error> {
+    match complete_regular(ty, &mut value) {
+        Some(Regular::Canonical) => return Ok(value),
+        Some(Regular::Incomplete) => {}
+        None => {
+            value = decode_doc(ty, Doc::from_value(value), Vec::new(), Strictness::Ignore)?.value
+        }
+    }
     null_empty(ty, &mut value);
     Ok(value)
 }

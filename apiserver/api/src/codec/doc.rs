@@ -3,7 +3,7 @@
 //! Strict decoding reports unknown and duplicate fields in body order, and quotes numbers as written: `2.0` isn't an
 //! integer.
 
-use std::{borrow::Cow, rc::Rc};
+use std::{borrow::Cow, fmt::Write as _, rc::Rc};
 
 use serde_json::{Map, Value};
 
@@ -48,7 +48,7 @@ impl Doc<'_> {
                 let length = path.len();
                 let mut out = Vec::with_capacity(items.len());
                 for (i, item) in items.into_iter().enumerate() {
-                    path.push_str(&format!("[{i}]"));
+                    write!(path, "[{i}]").expect("writing to a String cannot fail");
                     out.push(item.into_value(path, duplicates));
                     path.truncate(length);
                 }

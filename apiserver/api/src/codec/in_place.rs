@@ -10,45 +10,74 @@ use super::{
     time::is_canonical,
 };
 use crate::{
-    facts::{Node, Scalar, Ty, complete_fields},
+    facts::{
+        Node, Scalar, Ty, always_encoded, complete_fields, is_always_encoded, is_encoded_as_it_is,
+    },
     quantity::Quantity,
 };
+
+/// Distance of a regular value from its canonical form. A value is regular if it has only known fields, canonical
+/// scalars and no empty lists, and isn't nested deeply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Regular {
+    Canonical,
+    /// Empty fields may have to be added or removed.
+    Incomplete,
+}
 
 /// Converts a value to canonical form if that only adds and removes empty fields. Returns false if the value needs the
 /// decoder, which then has the same result and the same findings as without this call.
 pub fn complete_in_place(ty: Ty<'_>, value: &mut Value) -> bool {
-    let is_regular = is_regular(ty, value);
-    if is_regular {
+    complete_regular(ty, value).is_some()
+}
+
+/// [`complete_in_place`] that returns what the value was before.
+pub(super) fn complete_regular(ty: Ty<'_>, value: &mut Value) -> Option<Regular> {
+    let regular = survey(ty, value, MAX_REGULAR_DEPTH)?;
+    if regular == Regular::Incomplete {
         complete(ty, value);
     }
-    is_regular
+    Some(regular)
 }
 
-/// Upper bound of the levels that added zero values have.
-const DEPTH_OF_ZERO_VALUES: usize = 16;
+/// Nesting of a regular value: it leaves room for the zero values that are added.
+const MAX_REGULAR_DEPTH: usize = MAX_DEPTH - 16;
 
-/// Whether a value has only known fields, canonical scalars and no empty lists, and isn't nested deeply.
+/// Whether a value is [regular](Regular).
 pub(crate) fn is_regular(ty: Ty<'_>, value: &Value) -> bool {
-    is_regular_within(ty, value, MAX_DEPTH - DEPTH_OF_ZERO_VALUES)
+    survey(ty, value, MAX_REGULAR_DEPTH).is_some()
 }
 
-fn is_regular_within(ty: Ty<'_>, value: &Value, levels: usize) -> bool {
-    let Some(below) = levels.checked_sub(1) else { return false };
+/// Examines a value; `None` if it isn't regular.
+fn survey(ty: Ty<'_>, value: &Value, levels: usize) -> Option<Regular> {
+    let below = levels.checked_sub(1)?;
+    let worst = |id, so_far: Regular, item| Some(so_far.max(survey(ty.at(id), item, below)?));
     match (ty.node(), value) {
-        (Node::Struct(s), Value::Object(fields)) => fields.iter().all(|(name, value)| {
-            s.field(name).is_some_and(|field| {
-                value.is_null() || is_regular_within(ty.at(field.ty), value, below)
-            })
-        }),
-        (Node::Map(map), Value::Object(entries)) => {
-            entries.values().all(|entry| is_regular_within(ty.at(map.value), entry, below))
+        (Node::Struct(s), Value::Object(fields)) => {
+            let (mut regular, mut missing) = (Regular::Canonical, always_encoded(ty, s).count());
+            for (name, value) in fields {
+                let field = s.field(name)?;
+                if !value.is_null() {
+                    regular = worst(field.ty, regular, value)?;
+                }
+                if !is_encoded_as_it_is(field, ty.at(field.ty), value) {
+                    regular = Regular::Incomplete;
+                }
+                missing -= usize::from(is_always_encoded(field, ty.at(field.ty)));
+            }
+            Some(if missing > 0 { Regular::Incomplete } else { regular })
         }
-        (Node::List(list), Value::Array(items)) => {
-            !items.is_empty()
-                && items.iter().all(|item| is_regular_within(ty.at(list.elem), item, below))
+        (Node::Map(_), Value::Object(entries)) if entries.is_empty() => Some(Regular::Incomplete),
+        (Node::Map(map), Value::Object(entries)) => entries
+            .values()
+            .try_fold(Regular::Canonical, |so_far, entry| worst(map.value, so_far, entry)),
+        (Node::List(list), Value::Array(items)) if !items.is_empty() => {
+            items.iter().try_fold(Regular::Canonical, |so_far, item| worst(list.elem, so_far, item))
         }
-        (Node::Scalar(scalar), value) => is_canonical_scalar(*scalar, value, below),
-        _ => false,
+        (Node::Scalar(scalar), value) => {
+            is_canonical_scalar(*scalar, value, below).then_some(Regular::Canonical)
+        }
+        _ => None,
     }
 }
 
@@ -130,6 +159,7 @@ mod tests {
                 let text = pod.to_string();
                 let decoded = decode(ty, text.as_bytes(), ContentType::Json, Strictness::Strict);
                 assert_eq!(completed, decoded.expect("a Pod").value);
+                assert_eq!(complete_regular(ty, &mut completed), Some(Regular::Canonical), "{pod}");
             } else {
                 assert_eq!(completed, pod);
             }

@@ -47,18 +47,32 @@ pub(crate) fn complete_fields(ty: Ty<'_>, s: &Struct, fields: &mut Map<String, V
     if preserves {
         return;
     }
-    let is_required = |field: &Field| is_always_encoded(field, ty.at(field.ty));
-    for field in s.fields_where(&s.shortcuts.always_encoded, is_required) {
+    for field in always_encoded(ty, s) {
         if member(fields, &field.json).is_none() {
             fields.insert(field.json.to_string(), encoded_null(field, ty.at(field.ty)));
         }
     }
 }
 
+/// The fields of a struct that Go encodes even if they are nil or zero.
+pub(crate) fn always_encoded<'a>(ty: Ty<'a>, s: &'a Struct) -> impl Iterator<Item = &'a Field> {
+    s.fields_where(&s.shortcuts.always_encoded, move |field| {
+        is_always_encoded(field, ty.at(field.ty))
+    })
+}
+
+/// Whether [`complete_fields`] leaves a field with this value unchanged.
+pub(crate) fn is_encoded_as_it_is(field: &Field, ty: Ty<'_>, value: &Value) -> bool {
+    if value.is_null() {
+        return is_always_encoded(field, ty) && encoded_null(field, ty).is_null();
+    }
+    field.omit != Omit::Empty || field.pointer || !is_empty(ty, value)
+}
+
 /// Whether Go encodes a field with this value. A null `value` is nil or zero, and is replaced by its encoding.
 fn is_encoded(field: &Field, ty: Ty<'_>, value: &mut Value) -> bool {
     if !value.is_null() {
-        return field.omit != Omit::Empty || field.pointer || !is_empty(ty, value);
+        return is_encoded_as_it_is(field, ty, value);
     }
     let is_encoded = is_always_encoded(field, ty);
     if is_encoded {
@@ -68,7 +82,7 @@ fn is_encoded(field: &Field, ty: Ty<'_>, value: &mut Value) -> bool {
 }
 
 /// Whether Go encodes a field that is nil or zero.
-fn is_always_encoded(field: &Field, ty: Ty<'_>) -> bool {
+pub(crate) fn is_always_encoded(field: &Field, ty: Ty<'_>) -> bool {
     field.nullable
         || match field.omit {
             Omit::Never => true,

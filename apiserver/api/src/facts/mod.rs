@@ -28,7 +28,10 @@ pub use self::{
     },
 };
 
-pub(crate) use self::encoding::{complete_fields, complete_struct, is_empty};
+pub(crate) use self::encoding::{
+    always_encoded, complete_fields, complete_struct, is_always_encoded, is_empty,
+    is_encoded_as_it_is,
+};
 
 static FACTS: &[u8] = include_bytes!("facts.json.gz");
 
