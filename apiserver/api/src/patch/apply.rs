@@ -7,7 +7,9 @@ use serde_json::Value;
 use super::{
     error::{Conflict, Error},
     field_path::Set,
-    managed_fields::{ManagedFields, Manager, Operation, Owned, object_reference},
+    managed_fields::{
+        ManagedFields, Manager, Operation, Owned, object_reference, without_managed_fields,
+    },
     ownership::{Changes, WriteVersion, conflicts, remove_changed, without_metadata},
     reset_fields::ResetFields,
     typed::{Shape, compare, equal, field_set, merge, remove, validate, with_named_fields},
@@ -54,13 +56,13 @@ impl Apply<'_> {
         if fields::has(config, "/metadata/managedFields") {
             return Err(Error::BadRequest("metadata.managedFields must be nil".to_owned()));
         }
-        let mut live = live.map_or_else(|| zero(self.ty), Value::clone);
-        let managed = ManagedFields::of(&live)
+        let managed = ManagedFields::of(live.unwrap_or(&Value::Null))
             .ok_or_else(|| Error::Failed("failed to decode managed fields".to_owned()))?;
-        fields::remove(&mut live, "/metadata/managedFields");
+        let live = live.map_or_else(|| zero(self.ty), |live| without_managed_fields(live).into());
         let managed = self.with_owners(managed, &live);
-        let (mut new, managed) = match self.merge(&live, config, managed.clone(), self.force) {
-            Err(Error::Conflict(conflicts)) if self.manager == KUBECTL => {
+        let for_retry = (self.manager == KUBECTL).then(|| managed.clone());
+        let (mut new, managed) = match (self.merge(&live, config, managed, self.force), for_retry) {
+            (Err(Error::Conflict(conflicts)), Some(managed)) => {
                 let allowed = self.last_applied(&live).unwrap_or_default();
                 let conflicts = outside(conflicts, &allowed);
                 if !conflicts.is_empty() {
@@ -68,7 +70,7 @@ impl Apply<'_> {
                 }
                 self.merge(&live, config, managed, true)?
             }
-            other => other?,
+            (other, _) => other?,
         };
         if self.manager == KUBECTL && new.pointer(LAST_APPLIED).is_some() {
             update_last_applied(&mut new, config);

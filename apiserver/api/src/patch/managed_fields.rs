@@ -197,6 +197,19 @@ fn entry(manager: &Manager, owned: &Owned) -> Value {
     Value::Object(map)
 }
 
+/// Copies the fields of an object without its managed fields, which are about half of it.
+pub(super) fn without_managed_fields(object: &Value) -> Map<String, Value> {
+    let copy = |(name, value): (&String, &Value)| (name.clone(), value.clone());
+    let fields = fields::entries(object, "").map(|(name, value)| match value {
+        Value::Object(metadata) if name == "metadata" => {
+            let rest = metadata.iter().filter(|(name, _)| *name != "managedFields");
+            (name.clone(), Value::Object(rest.map(copy).collect()))
+        }
+        _ => copy((name, value)),
+    });
+    fields.collect()
+}
+
 /// `namespace/name; group/version, Kind=kind`, as errors name an object.
 pub fn object_reference(object: &Value) -> String {
     let text = |path: &str| fields::text(object, path);

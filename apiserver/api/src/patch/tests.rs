@@ -225,6 +225,27 @@ fn strategic_patches_merge_lists_by_key_and_apply_directives() {
 }
 
 #[test]
+fn a_strategic_patch_for_an_update_ends_with_the_same_owners() {
+    let ty = ty("", "ConfigMap");
+    let mut old = canonical(ty, config_map(json!({"k": "v", "other": "w"})));
+    update(ty, "v1", "maker").record(None, &mut old);
+    for patch in [
+        json!({"data": {"k": "changed"}}),
+        json!({"metadata": {"labels": {"a": "b"}}}),
+        json!({"metadata": {"$patch": "replace", "name": "a"}}),
+        json!({"metadata": {"managedFields": [{}]}}),
+        json!({"metadata": {"managedFields": null}, "data": null}),
+    ] {
+        let [whole, short] = [strategic::apply, strategic::apply_for_update].map(|apply| {
+            let mut new = apply(ty, &old, &patch).expect("a valid patch");
+            update(ty, "v1", "patcher").record(Some(&old), &mut new);
+            new
+        });
+        assert_eq!(short, whole, "{patch}");
+    }
+}
+
+#[test]
 fn strategic_patches_have_upstreams_errors() {
     let text = |patch: Value| strategic(patch).expect_err("an error").to_string();
     assert_eq!(

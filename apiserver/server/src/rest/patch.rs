@@ -235,7 +235,7 @@ impl Patcher<'_> {
                 self.decode(new, &quote)?
             }
             Patch::Strategic(patch) => {
-                let mut new = strategic::apply(ty, live, patch).map_err(refused)?;
+                let mut new = strategic::apply_for_update(ty, live, patch).map_err(refused)?;
 
                 let quote = |_: &Value| strategic::printed(ty, live, patch);
                 let keeps = |key| fields::find(&new, key) == fields::find(live, key);

@@ -15,10 +15,11 @@ mod rule;
 
 use serde_json::{Map, Value};
 
-use super::error::Error;
+use super::{error::Error, managed_fields::without_managed_fields};
 use crate::{
     codec::{self, ContentType},
     facts::Ty,
+    fields,
     go_text::json_type,
 };
 
@@ -44,6 +45,18 @@ pub fn apply(ty: Ty<'_>, object: &Value, patch: &Value) -> Result<Value, Error> 
     let empty = Map::new();
     let object = object.as_object().unwrap_or(&empty).clone();
     let patch = patch.as_object().unwrap_or(&empty).clone();
+    merge::merge_object(Some(ty), object, patch).map(Value::Object)
+}
+
+/// [`apply`] for a write whose managed fields are [recorded](super::Update) afterwards. Unless the patch names them,
+/// the result has none, which stands for those of the old object.
+pub fn apply_for_update(ty: Ty<'_>, object: &Value, patch: &Value) -> Result<Value, Error> {
+    // Directives have the field's name at their end.
+    if fields::entries(patch, "metadata").any(|(name, _)| name.ends_with("managedFields")) {
+        return apply(ty, object, patch);
+    }
+    let patch = patch.as_object().cloned().unwrap_or_default();
+    let object = without_managed_fields(object);
     merge::merge_object(Some(ty), object, patch).map(Value::Object)
 }
 
