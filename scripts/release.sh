@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds release/trireme and release/bench in the target directory.
+# Builds release/trireme, release/bench and release/floor in the target directory.
 #
 # The program is compiled twice: with counters, to run `bench training`, and then with their profile. The compiler
 # optimises the frequent paths, and the linker puts functions together that the same processes run, so that a process maps
@@ -26,7 +26,7 @@ build() {
   # Toolchains have LLVM's linker, which can order functions.
   local flags=("${own[@]}" "-Clink-arg=-B$tools/gcc-ld" -Clink-arg=-fuse-ld=lld "$@")
   CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
-    cargo build --locked --release --target "$host" -p trireme -p bench
+    cargo build --locked --release --target "$host" -p trireme -p bench -p floor
 }
 
 # Identifies the programs with counters.
@@ -68,7 +68,7 @@ if [ "${PGO:-yes}" != no ]; then
   fi
 fi
 build "${flags[@]}"
-install -D --strip -t "$target/release" "$built/trireme" "$built/bench"
+install -D --strip -t "$target/release" "$built/trireme" "$built/bench" "$built/floor"
 echo "==> built $target/release/trireme"
 if [ "${PGO:-yes}" != no ] && [ ${#flags[@]} = 0 ]; then
   # As for root in a container that may not create network namespaces.

@@ -31,7 +31,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 /// Crates that may import any other.
 const UNRESTRICTED: &[&str] =
-    &["trireme", "facts-gen", "harness", "simulation", "suite", "tidy", "bench"];
+    &["trireme", "facts-gen", "harness", "simulation", "suite", "tidy", "bench", "floor"];
 /// Libraries that a crate must not link, as it does no I/O.
 const PURE: &[(&str, &[&str])] = &[("api", &["tokio", "hyper", "rocksdb", "tonic"])];
 /// Heavy libraries and the crates that may link them.

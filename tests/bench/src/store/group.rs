@@ -26,6 +26,12 @@ impl Rival {
         }
     }
 
+    /// The mock of `tests/floor`, which is built beside this program.
+    pub(crate) fn floor() -> Result<Self> {
+        let path = std::env::current_exe()?.with_file_name("floor");
+        Ok(Self { name: "floor", program: Program { path, arguments: Vec::new() } })
+    }
+
     /// The etcd in a directory of programs.
     pub(crate) fn etcd(tools: &Path) -> Self {
         Self { name: "etcd", program: Program { path: tools.join("etcd"), arguments: Vec::new() } }

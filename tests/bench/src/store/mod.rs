@@ -25,6 +25,8 @@ use group::{Group, Rival};
 /// Rounds of every load, with alternating order. The table has medians and the ratios of adjacent runs, as the
 /// machine's speed varies by a third within minutes.
 const ROUNDS: usize = 5;
+/// Rounds of the comparison with the floor, whose differences are smaller.
+const FLOOR_ROUNDS: usize = 11;
 /// Timeout of one run of a load.
 const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of measured fsyncs.
@@ -51,11 +53,22 @@ macro_rules! put {
     };
 }
 
+const SINGLE_PUTS: Load =
+    Load { name: "put, 1 client", clients: 1, connections: 1, args: put!("400") };
+const MANY_PUTS: Load =
+    Load { name: "put, 1000 clients", clients: 1000, connections: 100, args: put!("20000") };
+const MANY_READS: Load = Load {
+    name: "range, linearizable, 1000 clients",
+    clients: 1000,
+    connections: 100,
+    args: &["range", "foo", "--total=20000"],
+};
+
 /// Measured loads. Reads depend on the puts before them.
 const LOADS: &[Load] = &[
-    Load { name: "put, 1 client", clients: 1, connections: 1, args: put!("400") },
+    SINGLE_PUTS,
     Load { name: "put, 100 clients", clients: 100, connections: 10, args: put!("6000") },
-    Load { name: "put, 1000 clients", clients: 1000, connections: 100, args: put!("20000") },
+    MANY_PUTS,
     Load { name: "put, 4000 clients", clients: 4000, connections: 100, args: put!("20000") },
     Load {
         name: "range, linearizable, 100 clients",
@@ -63,12 +76,7 @@ const LOADS: &[Load] = &[
         connections: 10,
         args: &["range", "foo", "--total=20000"],
     },
-    Load {
-        name: "range, linearizable, 1000 clients",
-        clients: 1000,
-        connections: 100,
-        args: &["range", "foo", "--total=20000"],
-    },
+    MANY_READS,
     Load {
         name: "range, serializable, 100 clients",
         clients: 100,
@@ -127,12 +135,36 @@ struct Figures {
     busiest: f64,
 }
 
+/// Figures of each round, by position of the load and name of the store.
+type Runs = BTreeMap<(usize, &'static str), Vec<Figures>>;
+
+/// Results of a comparison.
+#[derive(Default)]
+struct Results {
+    runs: Runs,
+    /// Most memory of three members after all loads, by name of the store.
+    memory: BTreeMap<&'static str, u64>,
+}
+
 /// Runs all loads, on the disk of the temporary directory and in memory.
 pub(crate) async fn run() -> Result<()> {
     let tools = tools()?;
     for (what, root) in [("disk", std::env::temp_dir()), ("tmpfs", PathBuf::from("/dev/shm"))] {
         let root = tempfile::TempDir::with_prefix_in("trireme-bench-", root)?;
         on(&tools, what, root.path()).await?;
+    }
+    Ok(())
+}
+
+/// Runs the loads that the [floor](Rival::floor) can serve, on the disk of the temporary directory.
+pub(crate) async fn run_floor() -> Result<()> {
+    let (tools, root) = (tools()?, tempfile::TempDir::with_prefix("trireme-bench-")?);
+    let rivals = [&Rival::trireme(), &Rival::floor()?, &Rival::etcd(&tools)];
+    let loads = [SINGLE_PUTS, MANY_PUTS, MANY_READS];
+    let Results { runs, .. } = compare(&tools, &rivals, &loads, FLOOR_ROUNDS, root.path()).await?;
+    for name in ["trireme", "floor"] {
+        println!("-- {name}");
+        table(&runs, &loads, name);
     }
     Ok(())
 }
@@ -164,31 +196,8 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
         "-- {what}: fsync of 4 KiB p50 {median:.2} ms, p99 {worst:.2} ms (on a quiet machine)"
     );
     let (ours, theirs) = (Rival::trireme(), Rival::etcd(tools));
-    let mut all: BTreeMap<(usize, &str), Vec<Figures>> = BTreeMap::new();
-    let mut memory: BTreeMap<&str, u64> = BTreeMap::new();
-    for round in 0..ROUNDS {
-        let mut groups = Vec::new();
-        for rival in [&ours, &theirs] {
-            let group = Group::start(rival, root).await?;
-            group.pause()?;
-            groups.push((rival.name, group));
-        }
-        for (at, load) in LOADS.iter().enumerate() {
-            groups.rotate_left((at + round) % 2);
-            for (name, group) in &groups {
-                group.resume().await?;
-                let figures = drive(tools, group, load).await;
-                let figures = figures.with_context(|| format!("{} on {name}", load.name))?;
-                group.pause()?;
-                all.entry((at, *name)).or_default().push(figures);
-            }
-        }
-        for (name, group) in groups {
-            let most = memory.entry(name).or_default();
-            *most = (*most).max(group.usage()?.memory);
-        }
-    }
-    table(&all);
+    let Results { runs, memory } = compare(tools, &[&ours, &theirs], LOADS, ROUNDS, root).await?;
+    table(&runs, LOADS, ours.name);
     for (name, bytes) in memory {
         println!(
             "memory of three members after all loads, {name}: {}",
@@ -196,6 +205,39 @@ async fn on(tools: &Path, what: &str, root: &Path) -> Result<()> {
         );
     }
     stream::measure(tools, [&ours, &theirs], root).await
+}
+
+/// Runs each load on all stores in turn. Each round has new members.
+async fn compare(
+    tools: &Path,
+    rivals: &[&Rival],
+    loads: &[Load],
+    rounds: usize,
+    root: &Path,
+) -> Result<Results> {
+    let mut results = Results::default();
+    for round in 0..rounds {
+        let mut groups = Vec::new();
+        for rival in rivals {
+            let group = Group::start(rival, root).await?;
+            group.pause()?;
+            groups.push((rival.name, group));
+        }
+        for (at, load) in loads.iter().enumerate() {
+            for (name, group) in groups.iter().cycle().skip(at + round).take(groups.len()) {
+                group.resume().await?;
+                let figures = drive(tools, group, load).await;
+                let figures = figures.with_context(|| format!("{} on {name}", load.name))?;
+                group.pause()?;
+                results.runs.entry((at, *name)).or_default().push(figures);
+            }
+        }
+        for (name, group) in groups {
+            let most = results.memory.entry(name).or_default();
+            *most = (*most).max(group.usage()?.memory);
+        }
+    }
+    Ok(results)
 }
 
 /// Runs one load.
@@ -262,13 +304,13 @@ fn load_processor() -> Result<Duration> {
     Ok(Duration::from_micros(micros.unsigned_abs()))
 }
 
-/// Prints medians with their ratios to etcd's; better is above 1 for the rate, below 1 for the others. `limit` is
-/// the highest possible ratio of rates: that of a store without any CPU time, as the load generator uses the same
-/// processors. `busiest` is the share of one of our members in the CPU time of all.
-fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
+/// Prints a store's medians with their ratios to etcd's; better is above 1 for the rate, below 1 for the others.
+/// `limit` is the highest possible ratio of rates: that of a store without any CPU time, as the load generator uses the
+/// same processors. `busiest` is the share of one of its members in the CPU time of all.
+fn table(all: &Runs, loads: &[Load], store: &'static str) {
     println!(
         "{:<38}{:>9}{:>9}{:>7}  {:>9}{:>9}{:>7}  {:>8}{:>8}{:>7}  {:>8}{:>8}{:>7}  {:>6}{:>8}",
-        "medians of 5",
+        format!("medians of {}", all[&(0, store)].len()),
         "ours/s",
         "etcd/s",
         "ratio",
@@ -285,27 +327,27 @@ fn table(all: &BTreeMap<(usize, &str), Vec<Figures>>) {
         "busiest"
     );
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-    for (at, load) in LOADS.iter().enumerate() {
-        let values = |name: &str, of: fn(&Figures) -> f64| -> Vec<f64> {
+    for (at, load) in loads.iter().enumerate() {
+        let values = |name: &'static str, of: fn(&Figures) -> f64| -> Vec<f64> {
             all[&(at, name)].iter().map(of).collect()
         };
-        let median = |name: &str, of| middle(values(name, of));
+        let median = |name: &'static str, of| middle(values(name, of));
         let columns: [fn(&Figures) -> f64; 4] =
             [|f| f.rate, |f| f.p99, |f| f.processor, |f| f.written];
         print!("{:<38}", load.name);
         for (width, of) in [9, 9, 8, 8].into_iter().zip(columns) {
-            let (ours, theirs) = (median("trireme", of), median("etcd", of));
-            let pairs = values("trireme", of).into_iter().zip(values("etcd", of));
+            let (ours, theirs) = (median(store, of), median("etcd", of));
+            let pairs = values(store, of).into_iter().zip(values("etcd", of));
             let ratio = middle(pairs.map(|(ours, theirs)| ours / theirs).collect());
             let ratio = if theirs > 0.0 { format!("{ratio:.2}") } else { "-".into() };
             let digits = usize::from(ours < 100.0);
             print!("{ours:>width$.digits$}{theirs:>width$.digits$}{ratio:>7}  ");
         }
         let limit =
-            processors as f64 * 1e6 / median("trireme", |f| f.load) / median("etcd", |f| f.rate);
+            processors as f64 * 1e6 / median(store, |f| f.load) / median("etcd", |f| f.rate);
         // A single client is limited by latency rather than CPU time.
         let limit = if load.clients > 1 { format!("{limit:.2}") } else { "-".into() };
-        println!("{limit:>6}{:>8.2}", median("trireme", |f| f.busiest));
+        println!("{limit:>6}{:>8.2}", median(store, |f| f.busiest));
     }
 }
 
