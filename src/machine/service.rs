@@ -93,7 +93,13 @@ impl ServiceManager for System {
     }
 
     fn failure(&self, service: Service) -> String {
-        format!("the {service:?} service is not ready; see: {}", service.log_command())
+        let text = format!("the {service:?} service is not ready; see: {}", service.log_command());
+        // Without systemd, a service that exited has its reason in the last line of its log.
+        let log = std::fs::read_to_string(service.log()).unwrap_or_default();
+        match log.lines().last().and_then(|line| line.strip_prefix("error: ")) {
+            Some(reason) => format!("{text}\nit exited with: {reason}"),
+            None => text,
+        }
     }
 }
 
@@ -196,9 +202,9 @@ impl Service {
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child =
             command.spawn().with_context(|| format!("starting trireme {}", self.command()))?;
-        // The service is recognized by its command line, which is empty until the kernel has loaded the program.
+        // The service is recognized by its command line, which it has only once the kernel has loaded the program.
         let pid = Pid::from_raw(i32::try_from(child.id())?);
-        while !has_exited(pid) && command_line(pid).is_empty() {
+        while !has_exited(pid) && !self.is_command_of(pid) {
             std::thread::sleep(Duration::from_millis(1));
         }
         stdx::pki::write_public(&self.pid_file(), pid.to_string().as_bytes())
@@ -208,10 +214,12 @@ impl Service {
     /// Process ID of the background process, if it is running.
     fn process(self) -> Option<Pid> {
         let pid: i32 = std::fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()?;
-        let pid = Pid::from_raw(pid);
-        let is_ours =
-            command_line(pid).get(1).map(Vec::as_slice) == Some(self.command().as_bytes());
-        is_ours.then_some(pid)
+        Some(Pid::from_raw(pid)).filter(|pid| self.is_command_of(*pid))
+    }
+
+    /// Whether a process runs this service's subcommand.
+    fn is_command_of(self, pid: Pid) -> bool {
+        command_line(pid).get(1).map(Vec::as_slice) == Some(self.command().as_bytes())
     }
 
     /// Whether `init` or `join` set up this service.
