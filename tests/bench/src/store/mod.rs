@@ -1,6 +1,6 @@
 //! Comparison of our store with etcd: three members of each on the same disk, loaded in turn by etcd's unmodified
-//! `benchmark` while the other three are frozen. Prints a table of ratios. `shared/oracles/build.sh etcd` builds etcd
-//! and its benchmark in a minute.
+//! `benchmark` while the others are frozen. Prints a table of ratios. [`run_floor`] adds the mock of `tests/floor` as a
+//! third store. `shared/oracles/build.sh etcd` builds etcd and its benchmark in a minute.
 //!
 //! Members and load generator share the processors of this machine, so every figure includes the load generator's CPU
 //! time.

@@ -2,7 +2,7 @@
 //!
 //! Upstream's converter uses a port of libyaml. This module has the same stages: `text` decodes bytes, `scanner` (with
 //! `scalar` and `properties`) produces tokens, `compose` nodes, and `decode` the document, with `resolve` for the types
-//! of scalars.
+//! of scalars. `json_subset` is a shortcut past all of them for bodies that are plain JSON.
 //!
 //! Only the first document is read. Plain `yes`, `on` and `y` are booleans. Keys become strings and are sorted. The
 //! last of duplicate keys wins, and each is reported with its line. Limits on nesting and aliases are lower than
