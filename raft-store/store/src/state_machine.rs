@@ -26,6 +26,7 @@ use crate::{
     pending::{Applied, Pending, Waiter, respond},
     state::{
         CurrentState, State,
+        batch::Batch,
         compaction::Compactor,
         disk::{Disk, invalid},
         schema::{APPLIED, FENCED},
@@ -100,7 +101,7 @@ impl Machine {
     pub(crate) fn fence(&self) -> io::Result<()> {
         self.is_fenced.store(true, Ordering::Release);
         let state = self.current.load();
-        let mut batch = state.disk.batch();
+        let mut batch = Batch::default();
         batch.put_number(FENCED, 1);
         state.disk.write(batch)?;
         state.disk.flush()

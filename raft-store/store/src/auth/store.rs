@@ -19,7 +19,8 @@ use super::{
     range_permissions::{self, RangePermissions},
 };
 use crate::state::{
-    disk::{self, Batch, Disk},
+    batch::Batch,
+    disk::{self, Disk},
     schema::{AUTH_ENABLED, AUTH_REVISION, KeyKind},
 };
 

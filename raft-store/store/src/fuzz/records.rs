@@ -16,6 +16,7 @@ use crate::{
     state::{
         CurrentState, State,
         alarms::Alarms,
+        batch::Batch,
         digest::Digest,
         disk::Disk,
         leases::Leases,
@@ -103,11 +104,11 @@ fn decode(input: &[u8]) -> Outcome {
     let name = NAMES.iter().find(|(at, _)| *at == which);
     let key = name.map_or(key, |(_, name)| name.as_bytes());
     let disk = &FIXTURE.state.disk;
-    let mut batch = disk.batch();
+    let mut batch = Batch::default();
     batch.put(kind, key, value);
     disk.write(batch).expect("write");
     let outcome = load(disk, which);
-    let mut batch = disk.batch();
+    let mut batch = Batch::default();
     batch.delete(kind, key);
     disk.write(batch).expect("write");
     outcome

@@ -2,13 +2,15 @@
 
 use std::{io, path::Path};
 
+use bytes::Bytes;
 use prost::Message as _;
 use proto::etcdserverpb::AlarmMember;
 
 use super::{LeaseRecord, bbolt_reader::Reader};
 use crate::state::{
     Rev,
-    disk::{Batch, Disk, invalid},
+    batch::Batch,
+    disk::{Disk, invalid},
     leases::Leases,
     schema::{
         APPLIED, AUTH_ENABLED, AUTH_REVISION, COMPACTED, COMPACTED_ON_DISK, KeyKind, REVISION,
@@ -36,12 +38,12 @@ pub(crate) fn import(
     changes: Changes,
     applied: &[u8],
 ) -> io::Result<()> {
-    let mut writer = BatchWriter { disk, batch: disk.batch() };
+    let mut writer = BatchWriter { disk, batch: Batch::default() };
     let mut newest = Rev { main: 1, sub: 0 };
     reader.visit(b"key", |key, value| {
         let (rev, deleted) = parse_revision(key)?;
         newest = newest.max(rev);
-        disk.put_version(&mut writer.batch, rev, deleted, value);
+        writer.batch.put_version(rev, deleted, Bytes::copy_from_slice(value));
         writer.spill()
     })?;
     let (mut compacted, mut compacted_on_disk) = (None, None);
@@ -62,7 +64,7 @@ pub(crate) fn import(
         revision = bumped.ok_or_else(|| invalid("revision after the bump exceeds the maximum"))?;
         // `--bump-revision` writes a marker without a key, as etcd does, so that revisions continue
         // from here.
-        disk.put_version(&mut writer.batch, Rev { main: revision, sub: 0 }, false, b"");
+        writer.batch.put_version(Rev { main: revision, sub: 0 }, false, Bytes::new());
     }
     if changes.mark_compacted {
         compacted = Some(revision);
@@ -131,6 +133,6 @@ impl BatchWriter<'_> {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        self.disk.write(std::mem::replace(&mut self.batch, self.disk.batch()))
+        self.disk.write(std::mem::take(&mut self.batch))
     }
 }

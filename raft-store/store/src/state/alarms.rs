@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, io};
 use proto::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::{
-    disk::{self, Batch, Disk},
+    batch::Batch,
+    disk::{self, Disk},
     schema::KeyKind,
 };
 

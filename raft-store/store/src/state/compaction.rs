@@ -16,7 +16,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::AlarmType;
 use tokio::sync::watch;
 
-use super::{CurrentState, State, schema::COMPACTED_ON_DISK};
+use super::{CurrentState, State, batch::Batch, schema::COMPACTED_ON_DISK};
 use crate::{Error, disk_space::reclaim::Reclaimer, hash};
 
 /// Keys that one batch visits.
@@ -144,7 +144,7 @@ pub(crate) async fn compact(state: &Arc<State>, revision: i64) -> io::Result<()>
             tokio::task::yield_now().await;
         }
     }
-    let mut batch = state.disk.batch();
+    let mut batch = Batch::default();
     batch.put_number(COMPACTED_ON_DISK, revision);
     state.disk.write(batch)?;
     state.compacted_on_disk.raise(Some(revision));
@@ -161,9 +161,9 @@ fn compact_batch(
     let mut removed = Vec::new();
     let next = state.index.compact(after, BATCH_KEYS, revision, &mut removed);
     if !removed.is_empty() {
-        let mut batch = state.disk.batch();
+        let mut batch = Batch::default();
         for version in &removed {
-            state.disk.drop_version(&mut batch, version.rev, version.is_tombstone());
+            batch.drop_version(version.rev, version.is_tombstone());
         }
         state.disk.write(batch)?;
         state.counts.compacted_versions.fetch_add(removed.len() as u64, Ordering::Relaxed);

@@ -125,7 +125,7 @@ mod tests {
     use stdx::wait::{until_some, wait_until};
     use tempfile::TempDir;
 
-    use super::super::{Rev, disk::Disk, schema::KeyKind};
+    use super::super::{Rev, batch::Batch, disk::Disk, schema::KeyKind};
     use prost::Message as _;
 
     /// A tmpfs of 48 MiB.
@@ -187,9 +187,9 @@ mod tests {
         let key = format!("key-{main}").into();
         let value: Vec<u8> = std::iter::repeat_with(rand::random).take(size).collect();
         let kv = KeyValue { key, value: value.into(), ..KeyValue::default() };
-        let mut batch = disk.batch();
-        disk.put_version(&mut batch, Rev { main, sub: 0 }, false, &kv.encode_to_vec());
-        disk.drop_version(&mut batch, Rev { main: main - 10, sub: 0 }, false);
+        let mut batch = Batch::default();
+        batch.put_version(Rev { main, sub: 0 }, false, kv.encode_to_vec().into());
+        batch.drop_version(Rev { main: main - 10, sub: 0 }, false);
         batch.put_number("revision", main);
         batch.put(KeyKind::Lease, format!("{main:04}").as_bytes(), b"x");
         batch.delete(KeyKind::Lease, format!("{:04}", main - 10).as_bytes());

@@ -9,7 +9,8 @@
 use std::{collections::VecDeque, io};
 
 use super::{
-    disk::{self, Batch, Disk},
+    batch::Batch,
+    disk::{self, Disk},
     schema::{DIGEST, KeyKind},
 };
 use crate::watch::WatchEvent;

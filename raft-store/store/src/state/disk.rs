@@ -6,13 +6,13 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicI64, Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
 use consensus::{Reserve, is_full};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use proto::mvccpb::KeyValue;
 use rocksdb::{
@@ -23,6 +23,7 @@ use rocksdb::{
 
 use super::{
     Rev,
+    batch::Batch,
     deferred_writes::{Change, DeferredWrites, Family},
     schema::{APPLIED, KeyKind, parse_revision, revision_key},
 };
@@ -36,6 +37,8 @@ const DEFAULT_BUFFER_BYTES: usize = 4 << 20;
 /// All write buffers together.
 pub(crate) const WRITE_BUFFER_BYTES: usize = REVISIONS_BUFFER_BYTES + DEFAULT_BUFFER_BYTES;
 const BLOCK_CACHE_BYTES: usize = 32 << 20;
+/// Size from which [appended](Disk::append) batches are written.
+const MAX_BUFFER_BYTES: usize = 64 << 10;
 /// Time for a previous process to release the database's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -44,6 +47,10 @@ pub(crate) struct Disk {
     db: DB,
     files: Files,
     reserve: Reserve,
+    /// Appended batches that the database hasn't got yet.
+    buffer: Mutex<Batch>,
+    /// Revision of the first version in `buffer`, to be read without its lock; `i64::MAX` without one.
+    buffered_from: AtomicI64,
     /// Writes that the database refuses because the disk is full.
     deferred: RwLock<DeferredWrites>,
     /// Whether `deferred` has any, to be read without its lock.
@@ -125,6 +132,8 @@ impl Disk {
                         db,
                         files,
                         reserve,
+                        buffer: Mutex::default(),
+                        buffered_from: AtomicI64::new(i64::MAX),
                         deferred,
                         is_deferring: AtomicBool::default(),
                     });
@@ -155,6 +164,7 @@ impl Disk {
 
     /// Reads a single value by name.
     pub(crate) fn meta(&self, name: &str) -> io::Result<Option<Bytes>> {
+        self.write_buffer()?;
         self.get(Family::Default, &KeyKind::Meta.key(name.as_bytes()))
     }
 
@@ -179,6 +189,7 @@ impl Disk {
 
     /// All records of a kind, with their keys without the prefix.
     pub(crate) fn all(&self, kind: KeyKind) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        self.write_buffer()?;
         let from = [kind as u8];
         let deferred = self.deferred_from(Family::Default, &from);
         let mut found = BTreeMap::new();
@@ -205,11 +216,13 @@ impl Disk {
 
     /// The value of a version; `None` if a compaction has removed it.
     pub(crate) fn version(&self, rev: Rev) -> io::Result<Option<KeyValue>> {
+        self.write_buffer_for(&[rev])?;
         self.get(Family::Revisions, &revision_key(rev, false))?.map(decode).transpose()
     }
 
     /// The values of many versions; fastest in the order of revisions.
     pub(crate) fn versions(&self, revs: &[Rev]) -> io::Result<Vec<Option<KeyValue>>> {
+        self.write_buffer_for(revs)?;
         if self.is_deferring() || revs.len() < 2 {
             return revs.iter().map(|rev| self.version(*rev)).collect();
         }
@@ -248,6 +261,7 @@ impl Disk {
         from: i64,
         mut visit: impl FnMut(Rev, bool, &[u8], &[u8]) -> io::Result<bool>,
     ) -> io::Result<()> {
+        self.write_buffer()?;
         let family = self.family(KeyKind::REVISIONS_FAMILY);
         let mut how = ReadOptions::default();
         how.set_readahead_size(1 << 20);
@@ -288,14 +302,48 @@ impl Disk {
     /// Writes a batch to memory; [`flush`](Self::flush) makes it durable. On a full disk the batch
     /// is deferred.
     pub(crate) fn write(&self, batch: Batch) -> io::Result<()> {
+        self.write_buffer()?;
+        self.write_or_defer(&batch)
+    }
+
+    /// Writes a batch whose versions are newer than all others. It waits in the buffer for further ones, or until a
+    /// read needs it: one write of RocksDB costs as much as applying the entry, and is much cheaper for many.
+    pub(crate) fn append(&self, batch: Batch) -> io::Result<()> {
+        let mut buffer = self.buffer.lock();
+        buffer.append(batch);
+        self.buffered_from.store(buffer.first_revision().unwrap_or(i64::MAX), Ordering::Release);
+        let is_due = buffer.bytes() >= MAX_BUFFER_BYTES || self.is_deferring();
+        drop(buffer);
+        if is_due { self.write_buffer() } else { Ok(()) }
+    }
+
+    /// Empties the buffer. After an error it is unchanged, so that the apply loop gets the error too.
+    fn write_buffer(&self) -> io::Result<()> {
+        let mut buffer = self.buffer.lock();
+        if !buffer.is_empty() {
+            self.write_or_defer(&buffer)?;
+            *buffer = Batch::default();
+            self.buffered_from.store(i64::MAX, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Empties the buffer if it may have one of these versions.
+    fn write_buffer_for(&self, revs: &[Rev]) -> io::Result<()> {
+        let first = self.buffered_from.load(Ordering::Acquire);
+        if revs.iter().any(|rev| rev.main >= first) { self.write_buffer() } else { Ok(()) }
+    }
+
+    fn write_or_defer(&self, batch: &Batch) -> io::Result<()> {
+        let encode = || batch.encode(self.family(KeyKind::REVISIONS_FAMILY));
         let mut deferred = self.deferred.write();
         if deferred.is_empty() {
-            match self.put(batch.inner.data()) {
+            match self.put(encode()) {
                 Err(error) if is_full(&error) => self.reserve.release(&error),
                 other => return other,
             }
         }
-        deferred.push(&batch.inner);
+        deferred.push(&encode());
         self.is_deferring.store(true, Ordering::Release);
         self.write_deferred(&mut deferred)
     }
@@ -313,12 +361,13 @@ impl Disk {
 
     fn write_deferred(&self, deferred: &mut DeferredWrites) -> io::Result<()> {
         while let Some(first) = deferred.first() {
-            match self.put(first) {
+            let put = || self.put(WriteBatch::from_data(first));
+            match put() {
                 Err(error) if is_full(&error) && !deferred.is_full() => {
                     let is_last = self.reserve.should_give_up(&mut deferred.stuck);
                     return if is_last { Err(error) } else { Ok(()) };
                 }
-                Err(error) if is_full(&error) => self.reserve.write(|| self.put(first))?,
+                Err(error) if is_full(&error) => self.reserve.write(put)?,
                 other => other?,
             }
             deferred.pop();
@@ -327,29 +376,15 @@ impl Disk {
         Ok(())
     }
 
-    fn put(&self, batch: &[u8]) -> io::Result<()> {
+    fn put(&self, batch: WriteBatch) -> io::Result<()> {
         let mut how = WriteOptions::default();
         how.disable_wal(true);
-        // A copy, because writing consumes the batch, and it may have to be written again.
-        self.db.write_opt(WriteBatch::from_data(batch), &how).map_err(failed)
-    }
-
-    pub(crate) fn batch(&self) -> Batch {
-        Batch { inner: WriteBatch::default() }
-    }
-
-    pub(crate) fn put_version(&self, batch: &mut Batch, rev: Rev, deleted: bool, value: &[u8]) {
-        let family = self.family(KeyKind::REVISIONS_FAMILY);
-        batch.inner.put_cf(family, revision_key(rev, deleted), value);
-    }
-
-    pub(crate) fn drop_version(&self, batch: &mut Batch, rev: Rev, deleted: bool) {
-        let family = self.family(KeyKind::REVISIONS_FAMILY);
-        batch.inner.delete_cf(family, revision_key(rev, deleted));
+        self.db.write_opt(batch, &how).map_err(failed)
     }
 
     /// Makes all writes so far durable, both column families at the same point.
     pub(crate) fn flush(&self) -> io::Result<()> {
+        self.write_buffer()?;
         let families =
             [self.family(KeyKind::DEFAULT_FAMILY), self.family(KeyKind::REVISIONS_FAMILY)];
         self.reserve.write(|| {
@@ -394,29 +429,11 @@ impl Disk {
     }
 }
 
-/// Writes that take effect together.
-pub(crate) struct Batch {
-    inner: WriteBatch,
-}
-
-impl Batch {
-    pub(crate) fn bytes(&self) -> usize {
-        self.inner.size_in_bytes()
-    }
-
-    /// Sets a record of any kind but versions.
-    pub(crate) fn put(&mut self, kind: KeyKind, rest: &[u8], value: &[u8]) {
-        self.inner.put(kind.key(rest), value);
-    }
-
-    /// Sets a single number by name.
-    pub(crate) fn put_number(&mut self, name: &str, value: i64) {
-        self.put(KeyKind::Meta, name.as_bytes(), &value.to_be_bytes());
-    }
-
-    /// Deletes a record of any kind but versions.
-    pub(crate) fn delete(&mut self, kind: KeyKind, rest: &[u8]) {
-        self.inner.delete(kind.key(rest));
+impl Drop for Disk {
+    fn drop(&mut self) {
+        if let Err(error) = self.write_buffer() {
+            tracing::warn!(%error, "state not written; its last entries will be applied again");
+        }
     }
 }
 

@@ -9,7 +9,8 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    disk::{self, Batch, Disk},
+    batch::Batch,
+    disk::{self, Disk},
     schema::KeyKind,
 };
 

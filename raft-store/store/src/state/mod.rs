@@ -5,6 +5,7 @@
 //! that revision is compacted.
 
 pub(crate) mod alarms;
+pub(crate) mod batch;
 pub(crate) mod compaction;
 pub(crate) mod compare;
 mod deferred_writes;

@@ -14,7 +14,7 @@ use proto::{
 };
 use tempfile::TempDir;
 
-use super::{Rev, State, compaction, read, write::Failure, write::Writer};
+use super::{Rev, State, batch::Batch, compaction, read, write::Failure, write::Writer};
 use crate::{
     Error, apply, hash, memory_budget::MemoryReservation, pending::Applied, watch::EventBatch,
 };
@@ -392,8 +392,8 @@ fn a_value_of_the_wrong_revision_on_disk_is_an_error() {
     store.reopen();
     let disk = &store.state.disk;
     let kv = KeyValue { key: "a".into(), mod_revision: 7, ..KeyValue::default() };
-    let mut batch = disk.batch();
-    disk.put_version(&mut batch, Rev { main: 2, sub: 0 }, false, &kv.encode_to_vec());
+    let mut batch = Batch::default();
+    batch.put_version(Rev { main: 2, sub: 0 }, false, kv.encode_to_vec().into());
     disk.write(batch).unwrap();
     assert!(matches!(store.range(all()), Err(Error::Internal(_))));
     let mut writer = Writer::new(&store.state);

@@ -18,9 +18,9 @@ use proto::{
 
 use super::{
     KeyRange, LATEST, Rev, State,
+    batch::Batch,
     compaction::{Compaction, Previous},
     disk,
-    disk::Batch,
     index::{Found, Version},
     read::header,
     schema::{APPLIED, COMPACTED, KeyKind, REVISION},
@@ -71,7 +71,7 @@ impl<'a> Writer<'a> {
     pub(crate) fn new(state: &'a State) -> Self {
         Self {
             state,
-            batch: state.disk.batch(),
+            batch: Batch::default(),
             revision: state.revision(),
             compacted: state.compacted(),
             compaction: None,
@@ -156,10 +156,10 @@ impl<'a> Writer<'a> {
             lease,
         };
         let version = Version::of(rev, &kv);
-        let encoded = kv.encode_to_vec();
-        self.state.disk.put_version(&mut self.batch, rev, false, &encoded);
+        let encoded = Bytes::from(kv.encode_to_vec());
+        self.batch.put_version(rev, false, encoded.clone());
         // The cached value must not keep the whole log message alive.
-        let stored = disk::decode(encoded.into())?;
+        let stored = disk::decode(encoded)?;
         let kv = Arc::new(KeyValue { key: kv.key, ..stored });
         slot.add(&kv.key, version, kv.clone());
         self.move_lease(&kv.key, old.as_ref().map_or(0, |old| old.lease), lease);
@@ -196,8 +196,7 @@ impl<'a> Writer<'a> {
         let old = self.value(&found)?;
         let rev = self.next_rev(Some(found.rev))?;
         let tombstone = KeyValue { key: key.clone(), ..KeyValue::default() };
-        let encoded = tombstone.encode_to_vec();
-        self.state.disk.put_version(&mut self.batch, rev, true, &encoded);
+        self.batch.put_version(rev, true, tombstone.encode_to_vec().into());
         self.state.index.add(&key, Version::tombstone(rev), None);
         self.move_lease(&key, old.lease, 0);
         let kv = Arc::new(KeyValue { mod_revision: rev.main, ..tombstone });
@@ -262,7 +261,7 @@ impl<'a> Writer<'a> {
         if !self.finished.is_empty() {
             self.batch.put_number(REVISION, self.revision);
         }
-        self.state.disk.write(self.batch)?;
+        self.state.disk.append(self.batch)?;
         self.state.revision.store(self.revision, Ordering::Release);
         self.state.compacted.raise(self.compacted);
         let mut values = self.state.value_cache.lock();

@@ -9,7 +9,10 @@ use proto::{
 };
 
 use super::cluster::{Cluster, alarms, hash_kv, put_key, range, wait_until};
-use crate::{Error, Handle, state::Rev};
+use crate::{
+    Error, Handle,
+    state::{Rev, batch::Batch},
+};
 
 async fn count(handle: &Handle) -> Result<i64, Error> {
     handle.range(range("\0", "\0")).await.map(|response| response.count)
@@ -19,8 +22,8 @@ async fn count(handle: &Handle) -> Result<i64, Error> {
 fn tamper(handle: &Handle) {
     let state = handle.inner.state();
     let value = KeyValue { key: "k0".into(), value: "other".into(), ..KeyValue::default() };
-    let mut batch = state.disk.batch();
-    state.disk.put_version(&mut batch, Rev { main: 2, sub: 0 }, false, &value.encode_to_vec());
+    let mut batch = Batch::default();
+    batch.put_version(Rev { main: 2, sub: 0 }, false, value.encode_to_vec().into());
     state.disk.write(batch).unwrap();
     state.disk.flush().unwrap();
 }
