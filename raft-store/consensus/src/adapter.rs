@@ -72,11 +72,12 @@ impl Adapter {
         Ok(self.state.as_mut().expect("loaded just above"))
     }
 
-    fn apply_batch(&mut self, batch: Batch) -> io::Result<()> {
+    /// Applies entries in a task of their own: that may take long, and must not delay heartbeats.
+    async fn apply_batch(&mut self, batch: Batch) -> io::Result<()> {
         let committed = *self.committed.borrow();
         let state = self.state()?;
         let last = batch.assert_applicable(state.last_log_id, committed);
-        let span = tracing::info_span!(
+        let span = tracing::debug_span!(
             "raft_apply",
             first = batch.entries.first().map(|entry| entry.index),
             last = last.index,
@@ -86,9 +87,13 @@ impl Adapter {
             state.last_membership = membership;
         }
         let meta = wire::applied_state(Some(&last), &state.last_membership).encode_to_vec();
-        span.in_scope(|| self.machine.apply(batch.entries, meta.into()))?;
-        self.applied.send_replace(Some(last));
-        Ok(())
+        let (machine, applied) = (self.machine.clone(), self.applied.clone());
+        let applying = stdx::task::spawn("consensus-apply", async move {
+            span.in_scope(|| machine.apply(batch.entries, meta.into()))?;
+            applied.send_replace(Some(last));
+            Ok(())
+        });
+        applying.await.map_err(io::Error::other)?
     }
 }
 
@@ -167,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for Adapter {
                 }
                 next = stream.next().now_or_never().flatten();
             }
-            self.apply_batch(batch)?;
+            self.apply_batch(batch).await?;
             for responder in responders {
                 responder.send(());
             }

@@ -10,6 +10,7 @@ use crate::{
     Config, LeaderService, Reserve, StateMachine,
     components::leadership_changes::Publishers,
     disk_space::DiskSpace,
+    early_commit::EarlyCommits,
     failure_detection::{FastElections, ProcessDeathDetector, SilentLeaderDetector},
     health::HealthMonitor,
     identity::Identity,
@@ -45,6 +46,7 @@ pub(crate) struct Components {
     pub(crate) removed: RemovedMembers,
     pub(crate) leader_client: Arc<LeaderClient>,
     pub(crate) proposals: Proposals,
+    pub(crate) early_commits: Arc<EarlyCommits>,
     pub(crate) read_indexes: Arc<ReadIndexes>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) transfers: Arc<LeaderTransfers>,
@@ -95,11 +97,13 @@ impl Components {
 
         let (r, p) = shared();
         let leader_client = Arc::new(LeaderClient::new(r, p, service.clone()));
+        let early_commits = Arc::new(EarlyCommits::new(replica.clone(), log.clone()));
         let (read_indexes, reads) = ReadIndexes::new(
             replica.clone(),
             peers.links.clone(),
             leader_client.clone(),
             log.clone(),
+            early_commits.clone(),
         );
         let (r, p) = shared();
         let disk_space = Arc::new(DiskSpace::new(r, p));
@@ -136,6 +140,7 @@ impl Components {
             replica,
             peers,
             leader_client,
+            early_commits,
             disk_space,
             transfers,
             elections,
@@ -151,6 +156,10 @@ impl Components {
         let stop = self.replica.stop.clone();
         let rounds = self.read_indexes.clone().run_rounds(reads);
         spawn("consensus-read-index", async move { stop.guard(rounds).await });
+        let stop = self.replica.stop.clone();
+        let commits = self.early_commits.clone().run(self.peers.announcements());
+        let tasks = &self.peers.links.tasks;
+        tasks.spawn("consensus-early-commit", async move { _ = stop.guard(commits).await });
         spawn("consensus-leader-silence", self.leader_silence.clone().run());
         spawn("consensus-health", self.health.clone().run(self.transfers.clone()));
         let (disk_space, transfers) = (self.disk_space.clone(), self.transfers.clone());

@@ -15,9 +15,11 @@
 //! |---|---|
 //! | how a failed leader is detected and replaced | [`failure_detection`] |
 //! | group commit, fsync | `log::writer` |
+//! | writes through followers in one round trip | [`early_commit`] |
 //! | linearizable reads | [`read_index`] |
 //! | requests through elections, without taking effect twice | [`proposals`] |
 //! | adding, promoting and removing members | [`membership`], [`removed_members`] |
+//! | messages between members; the task that runs Raft | [`net`], [`task_group`] |
 //! | snapshots | [`adapter`], [`snapshot`], [`incoming_snapshots`] |
 //! | full and slow disks | [`reserve`], [`disk_space`], [`slow_disk`] |
 //! | states that differ between members | [`health`] |
@@ -29,6 +31,7 @@ mod components;
 mod config;
 mod discovery;
 mod disk_space;
+mod early_commit;
 mod environment;
 mod error;
 mod failure_detection;
@@ -58,6 +61,7 @@ mod snapshot;
 mod start;
 mod state_machine;
 mod status;
+mod task_group;
 mod types;
 mod wire;
 

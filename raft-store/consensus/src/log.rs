@@ -43,6 +43,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     Config, LogDisk, Reserve,
+    snapshot::blocking,
     types::{LogId, RaftEntry, TypeConfig, Vote},
 };
 use acknowledged::Acknowledged;
@@ -71,6 +72,8 @@ struct Shared {
     reserve: Reserve,
     fsync_latency: FsyncLatency,
     committed: watch::Sender<Option<LogId>>,
+    /// Last entry of the newest fsync; `None` before the first, and after a truncation.
+    durable: watch::Sender<Option<LogId>>,
     state: Mutex<State>,
 }
 
@@ -110,6 +113,7 @@ impl LogStore {
             reserve: config.reserve.clone(),
             fsync_latency: FsyncLatency::default(),
             committed: watch::Sender::new(saved.committed),
+            durable: watch::Sender::new(None),
             state: Mutex::new(state),
         });
         let (requests, queue) = mpsc::channel(WRITE_QUEUE);
@@ -130,6 +134,16 @@ impl LogStore {
     /// Position up to which entries are known to be committed.
     pub(crate) fn committed(&self) -> watch::Receiver<Option<LogId>> {
         self.shared.committed.subscribe()
+    }
+
+    /// Position up to which entries are known to be on this member's disk.
+    pub(crate) fn durable(&self) -> watch::Receiver<Option<LogId>> {
+        self.shared.durable.subscribe()
+    }
+
+    /// The last entry, durable or not.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.shared.state.lock().last
     }
 
     /// The newest term that this member has seen, durable or not.
@@ -183,7 +197,7 @@ impl LogStore {
     }
 
     /// Returns entries in `[start, end)`: at most `bytes` of them, but at least one.
-    fn read(&self, start: u64, end: u64, bytes: usize) -> io::Result<Vec<RaftEntry>> {
+    async fn read(&self, start: u64, end: u64, bytes: usize) -> io::Result<Vec<RaftEntry>> {
         let (from_cache, disk_end) = {
             let state = self.shared.state.lock();
             let first = state.purged.map_or(0, |log| log.index + 1);
@@ -197,7 +211,8 @@ impl LogStore {
             let last = state.last.map_or(0, |log| log.index + 1);
             (state.cache.range(start.max(cache_start), end, bytes), end.min(cache_start).min(last))
         };
-        let mut entries = self.shared.records.range(start, disk_end, bytes)?;
+        let shared = self.shared.clone();
+        let mut entries = blocking(move || shared.records.range(start, disk_end, bytes)).await?;
         let reached = entries.last().map_or(start, |entry| entry.log_id.index + 1);
         if reached == disk_end {
             entries.extend(from_cache);
@@ -260,7 +275,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = limits(&range);
-        self.read(start, end, usize::MAX)
+        self.read(start, end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(
@@ -268,7 +283,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        self.read(start, end, MAX_APPEND_BYTES)
+        self.read(start, end, MAX_APPEND_BYTES).await
     }
 
     /// Reads page by page: the state machine may have to catch up on a long log.
@@ -286,10 +301,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
             async move {
                 let start = next.filter(|start| *start < end)?;
                 let page_end = end.min(start.saturating_add(APPLY_PAGE_ENTRIES));
-                let page: Vec<io::Result<RaftEntry>> = match log.read(start, page_end, usize::MAX) {
-                    Ok(entries) => entries.into_iter().map(Ok).collect(),
-                    Err(error) => vec![Err(error)],
-                };
+                let page: Vec<io::Result<RaftEntry>> =
+                    match log.read(start, page_end, usize::MAX).await {
+                        Ok(entries) => entries.into_iter().map(Ok).collect(),
+                        Err(error) => vec![Err(error)],
+                    };
                 let next = (page.len() as u64 == page_end - start).then_some(page_end);
                 Some((futures::stream::iter(page), next))
             }

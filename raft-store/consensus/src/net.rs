@@ -1,19 +1,26 @@
-//! openraft's network over gRPC.
+//! openraft's network.
 //!
-//! Log entries go over one pipelined stream per follower. Heartbeats, on a stream of their own,
-//! votes and other small requests use a second connection, and snapshots a third, so that none of
-//! them waits behind another.
+//! Log entries go over one pipelined [bare stream](bare) per follower. The rest is gRPC, on separate connections, so
+//! that nothing waits behind a large message of another kind: heartbeats and votes, the search for the end of a
+//! follower's log, and snapshots.
 
+pub(crate) mod bare;
 pub(crate) mod confirmations;
 pub(crate) mod connector;
 mod deferred;
+mod limits;
 pub(crate) mod link;
 mod requests;
 pub(crate) mod service;
+mod streams;
 
-use std::{collections::VecDeque, future::Future, io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures::{
+    FutureExt, Stream, StreamExt,
+    future::{BoxFuture, ready},
+    stream::BoxStream,
+};
 use openraft::{
     OptionalSend, RaftNetworkFactory,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -38,11 +45,11 @@ use tonic::Streaming;
 use crate::{
     adapter::Snapshot,
     snapshot::{self, Checkpoint, Progress},
-    types::{Node, TypeConfig, Vote},
+    types::{LogId, Node, TypeConfig, Vote},
     wire,
 };
 use confirmations::Sent;
-use link::{ConnectionKind, Link, Links};
+use link::{ConnectionKind, Link, Links, UPGRADE_TIMEOUT};
 
 /// Time to open a stream, including a new connection.
 const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -136,14 +143,17 @@ impl NetStreamAppend<TypeConfig> for Network {
         Box::pin(async move {
             // openraft delays the first request after a failure, not the stream: a stream that was
             // opened before that request would try an unreachable member without a delay.
-            let mut input = input;
+            let mut input = input.peekable();
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, _>);
             };
-            let unanswered = Unanswered::new(&self.links, self.first.id);
+            // A single request, of which a search may need many, is not worth a new connection.
+            let is_single = matches!(Pin::new(&mut input).peek().now_or_never(), Some(None));
+            let unanswered = Unanswered::new(self);
             let sent = unanswered.clone();
             let input = futures::stream::iter([first]).chain(input);
-            let input = input.inspect(move |request| sent.add(request)).map(wire::append_request);
+            let input = input.filter(move |request| ready(sent.add_if_needed(request)));
+            let input = input.map(wire::append_request);
             let answer = move |response: &Rpc<_>| unanswered.answer(response);
             if self.kind == ConnectionKind::Control {
                 let heartbeats =
@@ -154,8 +164,13 @@ impl NetStreamAppend<TypeConfig> for Network {
                 return Ok(Box::pin(heartbeats.inspect(answer)) as BoxStream<'s, _>);
             }
             let limit = option.soft_ttl().max(STREAM_OPEN_TIMEOUT);
-            let responses = self.open(input, limit).await?.map(append_result).inspect(answer);
-            Ok(Box::pin(responses) as BoxStream<'s, _>)
+            let link = self.link();
+            let responses = if is_single {
+                opened(limit, link.append_by_grpc(self.kind, input)).await?.boxed()
+            } else {
+                opened(limit + UPGRADE_TIMEOUT, link.append(input)).await?
+            };
+            Ok(Box::pin(responses.map(append_result).inspect(answer)) as BoxStream<'s, _>)
         })
     }
 }
@@ -166,27 +181,48 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 #[derive(Clone)]
 struct Unanswered {
     links: Arc<Links>,
-    member: u64,
+    link: Arc<Link>,
+    is_for_heartbeats: bool,
     requests: Arc<Mutex<VecDeque<Sent>>>,
+    /// Position up to which the member has reported its log as durable.
+    matched: Arc<Mutex<Option<LogId>>>,
 }
 
 impl Unanswered {
-    fn new(links: &Arc<Links>, member: u64) -> Self {
-        Self { links: links.clone(), member, requests: Arc::default() }
+    fn new(network: &Network) -> Self {
+        Self {
+            links: network.links.clone(),
+            link: network.link(),
+            is_for_heartbeats: network.kind == ConnectionKind::Control,
+            requests: Arc::default(),
+            matched: Arc::default(),
+        }
     }
 
-    fn add(&self, request: &AppendEntriesRequest<TypeConfig>) {
+    /// Adds a request, unless it only tells a commit that the member has found [early](crate::early_commit). If the
+    /// announcement was lost, the next heartbeat tells it.
+    fn add_if_needed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
+        if request.entries.is_empty() && !self.is_for_heartbeats {
+            let known = (*self.link.announced.lock()).min(*self.matched.lock());
+            if known.is_some() && request.leader_commit <= known {
+                return false;
+            }
+        }
         let number = self.links.confirmations.next_number();
         self.requests.lock().push_back(Sent { term: request.vote.leader_id.term, number });
+        true
     }
 
     /// Matches a response to the oldest request. A conflict of logs confirms the leader, too.
     fn answer(&self, response: &Rpc<StreamAppendResult<TypeConfig>>) {
         let request = self.requests.lock().pop_front();
+        if let Ok(Ok(matched)) = response {
+            *self.matched.lock() = *matched;
+        }
         if let (Some(request), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) =
             (request, response)
         {
-            self.links.confirmations.record(self.member, request);
+            self.links.confirmations.record(self.link.id, request);
         }
     }
 }
@@ -198,22 +234,18 @@ fn append_result(
     wire::to_append_response(response).map_err(|error| invalid_response(&error))
 }
 
-impl Network {
-    /// Opens a stream of append requests.
-    async fn open(
-        &self,
-        requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
-        limit: Duration,
-    ) -> Rpc<Streaming<pb::AppendResponse>> {
-        let mut client = self.client(self.kind);
-        let opening = client.append(self.link().request(requests));
-        match timeout(limit, opening).await {
-            Ok(Ok(responses)) => Ok(responses.into_inner()),
-            Ok(Err(status)) => Err(rpc_error(&status)),
-            Err(_) => Err(unreachable("no response to an append stream")),
-        }
+/// Waits for a stream of append requests to open.
+async fn opened<T>(
+    limit: Duration,
+    opening: impl Future<Output = Result<T, tonic::Status>>,
+) -> Rpc<T> {
+    match timeout(limit, opening).await {
+        Ok(opened) => opened.map_err(|status| rpc_error(&status)),
+        Err(_) => Err(unreachable("no response to an append stream")),
     }
+}
 
+impl Network {
     /// Sends a heartbeat and waits for the response.
     ///
     /// Uses the open stream, or a new one if it has broken. If the caller stops waiting, the stream
@@ -232,7 +264,9 @@ impl Network {
         let (requests, queue) = mpsc::channel(1);
         // The server accepts the stream with its first message.
         requests.send(request).await.map_err(|_| unreachable("a stream that has ended"))?;
-        let mut responses = self.open(ReceiverStream::new(queue), STREAM_OPEN_TIMEOUT).await?;
+        let link = self.link();
+        let opening = link.append_by_grpc(self.kind, ReceiverStream::new(queue));
+        let mut responses = opened(STREAM_OPEN_TIMEOUT, opening).await?;
         match responses.message().await {
             Ok(Some(response)) => {
                 self.heartbeats = Some(HeartbeatStream { requests, responses });
@@ -313,7 +347,9 @@ impl NetSnapshot<TypeConfig> for Network {
         let state = wire::applied_state(meta.last_log_id.as_ref(), &meta.last_membership);
         let id = stdx::simulated::random().max(1);
         let start = pb::SnapshotStart { vote: Some(wire::vote(&vote)), state: Some(state), id };
-        let sending = self.send_snapshot(Arc::new(checkpoint), start);
+        let checkpoint = Arc::new(checkpoint);
+        let _removal = snapshot::RemovalInBackground::of(checkpoint.clone());
+        let sending = self.send_snapshot(checkpoint, start);
         let response = tokio::select! {
             biased;
             response = sending => response?,

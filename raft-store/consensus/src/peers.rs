@@ -6,23 +6,25 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::StreamExt;
 use parking_lot::Mutex;
 use proto::peer::{
     ForwardRequest, ForwardResponse, forward_request::Request, forward_response::Failure,
 };
 use stdx::{Shutdown, backoff::Backoff};
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{mpsc, oneshot, watch},
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use crate::{
     Error,
-    net::link::{ConnectionKind, Links},
+    early_commit::Announcement,
+    net::link::{Links, Messages},
     removed_members,
     types::Membership,
+    wire,
 };
 
 /// Requests to one member that may wait to be sent.
@@ -66,6 +68,7 @@ pub(crate) struct Peers {
     pub(crate) links: Arc<Links>,
     streams: Mutex<BTreeMap<u64, StreamHandle>>,
     events: mpsc::Sender<PeerEvent>,
+    announcements: watch::Sender<Option<Announcement>>,
     stop: Shutdown,
 }
 
@@ -81,7 +84,13 @@ impl Peers {
         stop: Shutdown,
     ) -> (Self, mpsc::Receiver<PeerEvent>) {
         let (events, received) = mpsc::channel(MAX_QUEUED_EVENTS);
-        (Self { own_id, links, streams: Mutex::default(), events, stop }, received)
+        let (streams, announcements) = (Mutex::default(), watch::Sender::new(None));
+        (Self { own_id, links, streams, events, announcements, stop }, received)
+    }
+
+    /// The last [announcement](crate::early_commit) that this member has received.
+    pub(crate) fn announcements(&self) -> watch::Receiver<Option<Announcement>> {
+        self.announcements.subscribe()
     }
 
     /// Whether the control stream to a member is open.
@@ -95,7 +104,8 @@ impl Peers {
     pub(crate) async fn request(&self, to: u64, term: Option<u64>, request: Request) -> Response {
         let requests = self.streams.lock().get(&to).map(|stream| stream.requests.clone());
         let requests = requests.ok_or(RequestFailure::NotSent)?;
-        let request = ForwardRequest { id: 0, term: term.unwrap_or(0), request: Some(request) };
+        let (term, request) = (term.unwrap_or(0), Some(request));
+        let request = ForwardRequest { id: 0, term, request, commits_early: true };
         let (response, received) = oneshot::channel();
         let sent = requests.send(Outgoing { request, response }).await;
         sent.map_err(|_| RequestFailure::NotSent)?;
@@ -122,10 +132,13 @@ impl Peers {
     fn open_stream(&self, id: u64) -> StreamHandle {
         let (requests, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let (links, events) = (self.links.clone(), self.events.clone());
-        let stream = ControlStream { links, events, id, requests: queue };
+        let announcements = self.announcements.clone();
+        let stream = ControlStream { links, events, announcements, id, requests: queue };
         let stop = self.stop.child();
         let guard = stop.clone();
-        stdx::task::spawn("consensus-peer", async move { guard.guard(stream.run()).await });
+        self.links
+            .tasks
+            .spawn("consensus-peer", async move { _ = guard.guard(stream.run()).await });
         StreamHandle { requests, stop }
     }
 }
@@ -151,6 +164,7 @@ pub(crate) fn check_response(response: Response) -> Result<ForwardResponse, Erro
 struct ControlStream {
     links: Arc<Links>,
     events: mpsc::Sender<PeerEvent>,
+    announcements: watch::Sender<Option<Announcement>>,
     id: u64,
     requests: mpsc::Receiver<Outgoing>,
 }
@@ -161,15 +175,13 @@ impl ControlStream {
         let mut backoff = RECONNECT_BACKOFF;
         while let Some(link) = self.links.get(self.id) {
             let (out, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
-            let mut client = link.client(ConnectionKind::Control);
-            let opening = client.forward(link.request(ReceiverStream::new(queue)));
-            match timeout(OPEN_TIMEOUT, opening).await {
+            match timeout(OPEN_TIMEOUT, link.forward(ReceiverStream::new(queue))).await {
                 Ok(Ok(responses)) => {
                     backoff.reset();
                     tracing::debug!(peer, "peer connected");
                     link.set_up(true);
                     self.report(PeerEvent::Connected(self.id)).await;
-                    self.exchange(out, responses.into_inner()).await;
+                    self.exchange(out, responses).await;
                     tracing::debug!(peer, "peer disconnected");
                     link.set_up(false);
                     self.report(PeerEvent::Disconnected(self.id)).await;
@@ -211,34 +223,42 @@ impl ControlStream {
     async fn exchange(
         &mut self,
         out: mpsc::Sender<ForwardRequest>,
-        mut responses: Streaming<ForwardResponse>,
+        mut responses: Messages<ForwardResponse>,
     ) {
         let mut waiting: BTreeMap<u64, oneshot::Sender<Response>> = BTreeMap::new();
         let mut next_id = 0;
         loop {
             tokio::select! {
                 biased;
-                received = responses.message() => match received {
-                    Ok(Some(response)) => {
+                // Requests first, so that all that wait leave together. Never without the responses being polled: that
+                // sends the requests of a bare stream.
+                (room, outgoing) = async { (out.reserve().await, self.requests.recv().await) } => {
+                    let (Ok(room), Some(outgoing)) = (room, outgoing) else { break };
+                    let Outgoing { mut request, response } = outgoing;
+                    next_id += 1;
+                    request.id = next_id;
+                    waiting.insert(next_id, response);
+                    room.send(request);
+                }
+                received = responses.next() => match received {
+                    Some(Ok(response)) => {
+                        self.pass_announcement(&response);
                         if let Some(waiter) = waiting.remove(&response.id) {
                             respond(waiter, Ok(response));
                         }
                     }
-                    Ok(None) | Err(_) => break,
+                    None | Some(Err(_)) => break,
                 },
-                outgoing = self.requests.recv() => {
-                    let Some(Outgoing { mut request, response }) = outgoing else { break };
-                    next_id += 1;
-                    request.id = next_id;
-                    waiting.insert(next_id, response);
-                    if out.send(request).await.is_err() {
-                        break;
-                    }
-                }
             }
         }
         for waiter in waiting.into_values() {
             respond(waiter, Err(RequestFailure::Unknown));
+        }
+    }
+
+    fn pass_announcement(&self, response: &ForwardResponse) {
+        if let Ok(Some(durable)) = wire::to_position(response.durable) {
+            self.announcements.send_replace(Some(Announcement { leader: self.id, durable }));
         }
     }
 }

@@ -22,6 +22,7 @@ use tokio::{
 
 use crate::{
     Error,
+    early_commit::EarlyCommits,
     leader_client::LeaderClient,
     leadership::Leader,
     log::LogStore,
@@ -30,6 +31,7 @@ use crate::{
         link::Links,
     },
     replica::Replica,
+    types::LogId,
 };
 
 /// Reads that may wait for the next round.
@@ -49,6 +51,7 @@ pub(crate) struct ReadIndexes {
     links: Arc<Links>,
     leader_client: Arc<LeaderClient>,
     log: LogStore,
+    early_commits: Arc<EarlyCommits>,
     queue: mpsc::Sender<Waiter>,
 }
 
@@ -59,9 +62,10 @@ impl ReadIndexes {
         links: Arc<Links>,
         leader_client: Arc<LeaderClient>,
         log: LogStore,
+        early_commits: Arc<EarlyCommits>,
     ) -> (Self, mpsc::Receiver<Waiter>) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_READS);
-        (Self { replica, links, leader_client, log, queue }, waiting)
+        (Self { replica, links, leader_client, log, early_commits, queue }, waiting)
     }
 
     /// Returns the index that must be applied before a read that begins now.
@@ -128,6 +132,7 @@ impl ReadIndexes {
     pub(crate) async fn confirm_leadership(&self, witness: Option<Witness>) -> Result<u64, Error> {
         let confirmations = &self.links.confirmations;
         let number = confirmations.next_number();
+        let announced = self.early_commits.announced();
         let own = self.replica.id;
         let is_witnessed = witness.is_some_and(|witness| {
             is_quorum(self.replica.membership().get_joint_config(), |id| {
@@ -146,7 +151,19 @@ impl ReadIndexes {
         let membership = self.replica.membership();
         let confirmed = confirmations.wait(own, witness, membership.get_joint_config(), since);
         timeout(CONFIRMATION_TIMEOUT, confirmed).await.map_err(|_| Error::NotLeader)?;
-        Ok(read.index())
+        let covered = self.cover(LogId::new_term_index(since.term, read.index()), announced);
+        timeout(READ_TIMEOUT, covered).await.ok().flatten().ok_or(Error::NotLeader)
+    }
+
+    /// Returns an index that covers the [announced](crate::early_commit) entries too, once they are committed; `None` if
+    /// another leader commits first.
+    async fn cover(&self, read: LogId, announced: Option<LogId>) -> Option<u64> {
+        let Some(announced) = announced.filter(|announced| *announced > read) else {
+            return Some(read.index);
+        };
+        let mut committed = self.log.committed();
+        let now = (*committed.wait_for(|now| *now >= Some(announced)).await.ok()?)?;
+        (now.leader_id == announced.leader_id).then_some(announced.index)
     }
 }
 
@@ -174,7 +191,7 @@ mod tests {
             read_index: bool,
         }
         let request = Some(Request::ReadIndex(ReadIndex::Witnessed.into()));
-        let new = proto::peer::ForwardRequest { id: 0, term: 0, request }.encode_to_vec();
+        let new = proto::peer::ForwardRequest { request, ..Default::default() }.encode_to_vec();
         assert!(Older::decode(new.as_slice()).unwrap().read_index);
         let old = Older { read_index: true }.encode_to_vec();
         let old = proto::peer::ForwardRequest::decode(old.as_slice()).unwrap();

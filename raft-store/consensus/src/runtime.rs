@@ -1,13 +1,15 @@
 //! openraft's async runtime: tokio, with random numbers from [`stdx::simulated`], so that the
-//! deterministic simulation controls election timeouts, too.
+//! deterministic simulation controls election timeouts, too. Its tasks join a [`task_group`].
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, panic::AssertUnwindSafe, time::Duration};
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use openraft::{
     OptionalSend,
     rt::{AsyncRuntime, deterministic_rng::DeterministicRng},
 };
+
+use crate::task_group;
 
 mod tokio_runtime {
     #![allow(deprecated, reason = "the alias saves a dependency on another crate")]
@@ -18,14 +20,23 @@ use tokio_runtime::Tokio;
 
 type Seeded = DeterministicRng<Tokio>;
 
+/// Reason why a task has no result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JoinError {
+    #[error("task panicked")]
+    Panicked,
+    #[error("task was cancelled")]
+    Cancelled,
+}
+
 #[derive(Debug)]
 pub(crate) struct Runtime {
     tokio: Tokio,
 }
 
 impl AsyncRuntime for Runtime {
-    type JoinError = <Tokio as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = JoinError;
+    type JoinHandle<T: OptionalSend + 'static> = BoxFuture<'static, Result<T, JoinError>>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
@@ -41,7 +52,12 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        let (done, outcome) = tokio::sync::oneshot::channel();
+        let task = AssertUnwindSafe(future).catch_unwind().map(|outcome| {
+            _ = done.send(outcome.map_err(|_| JoinError::Panicked));
+        });
+        task_group::spawn_in_current("openraft", task);
+        outcome.map(|outcome| outcome.unwrap_or(Err(JoinError::Cancelled))).boxed()
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -67,7 +83,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(error: &Self::JoinError) -> bool {
-        Tokio::is_panic(error)
+        matches!(error, JoinError::Panicked)
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

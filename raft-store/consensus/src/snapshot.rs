@@ -40,6 +40,26 @@ impl Checkpoint {
     }
 }
 
+/// Holds a copy, and drops it on the blocking pool: deleting large files would stall the [group](crate::task_group).
+pub(crate) struct RemovalInBackground(Option<Arc<Checkpoint>>);
+
+impl RemovalInBackground {
+    pub(crate) fn of(checkpoint: Arc<Checkpoint>) -> Self {
+        Self(Some(checkpoint))
+    }
+}
+
+impl Drop for RemovalInBackground {
+    fn drop(&mut self) {
+        let checkpoint = self.0.take();
+        if let Ok(runtime) = tokio::runtime::Handle::try_current()
+            && !stdx::simulated::is_on()
+        {
+            runtime.spawn_blocking(move || drop(checkpoint));
+        }
+    }
+}
+
 impl Drop for Checkpoint {
     fn drop(&mut self) {
         if let Some(dir) = &self.dir

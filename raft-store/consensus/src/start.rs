@@ -31,6 +31,7 @@ use crate::{
     identity::Identity,
     log::LogStore,
     net::{Factory, link::Links, service},
+    task_group::TaskGroup,
     types::{LogId, Raft},
 };
 
@@ -87,8 +88,10 @@ pub async fn start_on<L: Accept>(
     let (log, identity) = open_log(&mut config, client_tls.as_ref(), &shutdown).await?;
     let identity = Arc::new(identity);
     let network = config.environment.network.clone();
-    let links = Arc::new(Links::new(identity.clone(), client_tls, network));
-    let (raft, applied) = start_raft(&config, &links, &log, &machine, &scratch).await?;
+    let tasks = TaskGroup::start().map_err(|source| Error::io("starting Raft's task", source))?;
+    let links = Arc::new(Links::new(identity.clone(), client_tls, network, tasks));
+    let starting = start_raft(&config, &links, &log, &machine, &scratch);
+    let (raft, applied) = links.tasks.enter(starting).await?;
     bootstrap::form_cluster(&config, &raft).await?;
 
     let foundation = Foundation { raft, applied, identity, links, log, machine, service, scratch };

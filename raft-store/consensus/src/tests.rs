@@ -4,6 +4,7 @@
 
 pub(crate) mod cluster;
 mod disks;
+mod early_commits;
 mod failover;
 mod membership;
 mod proposals;

@@ -29,7 +29,12 @@ fn seeds() -> Vec<Vec<u8>> {
         change(pb::change::Kind::Update),
         change(pb::change::Kind::Transfer),
     ];
-    let request = |request| pb::ForwardRequest { id: 7, term: 3, request: Some(request) };
+    let request = |request| pb::ForwardRequest {
+        id: 7,
+        term: 3,
+        request: Some(request),
+        commits_early: true,
+    };
     requests.into_iter().map(|one| request(one).encode_to_vec()).collect()
 }
 

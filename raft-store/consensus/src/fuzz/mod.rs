@@ -3,6 +3,7 @@
 
 mod append;
 mod applied_state;
+mod bare_stream;
 mod entry;
 mod forward;
 mod peer_url;
@@ -17,6 +18,7 @@ use crate::types::{LogId, Membership, Node};
 const TARGETS: &[Target] = &[
     append::TARGET,
     applied_state::TARGET,
+    bare_stream::TARGET,
     entry::TARGET,
     forward::TARGET,
     peer_url::TARGET,

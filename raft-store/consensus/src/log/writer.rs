@@ -20,6 +20,7 @@ use super::{Arc, Shared, acknowledged::Acknowledged, records::Batch};
 use crate::{
     is_full,
     reserve::RETRY_INTERVAL,
+    task_group,
     types::{LogId, RaftEntry, TypeConfig, Vote},
 };
 
@@ -73,7 +74,10 @@ pub(super) fn spawn(
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = std::thread::Builder::new().name("raft-log".to_owned());
-    thread.spawn(move || runtime.block_on(writer.run(queue)))?;
+    thread.spawn(move || {
+        task_group::wake_by_io_from_this_thread();
+        runtime.block_on(writer.run(queue));
+    })?;
     Ok(())
 }
 
@@ -109,7 +113,7 @@ impl Writer {
         queue: &mut mpsc::Receiver<Request>,
     ) -> Option<Done> {
         let Group { changes, completions, closing } = self.gather(first, queue);
-        let span = tracing::info_span!(
+        let span = tracing::debug_span!(
             "raft_batch",
             requests = completions.len(),
             first = changes.first,
@@ -120,7 +124,8 @@ impl Writer {
                 match self.write_or_wait(&changes, queue).await {
                     Ok(()) => self.committed = changes.committed,
                     Err(error) => {
-                        tracing::error!(%error, "log write failed");
+                        let last = changes.last.map(|log| log.index);
+                        tracing::error!(%error, first = changes.first, last, "log write failed");
                         self.failure = Some(error.to_string());
                     }
                 }
@@ -191,16 +196,18 @@ impl Writer {
     async fn write(&mut self, changes: &Changes) -> io::Result<()> {
         let started = Instant::now();
         if let Some(end) = changes.truncated_to {
+            self.shared.durable.send_replace(None);
             self.acknowledged.lower(end)?;
         }
         self.shared.records.write(&changes.batch, changes.needs_sync).await?;
         if changes.needs_sync {
             self.shared.fsync_latency.record(started.elapsed());
         }
-        match changes.last {
-            Some(last) => self.acknowledged.raise(last),
-            None => Ok(()),
+        if let Some(last) = changes.last {
+            self.acknowledged.raise(last)?;
+            self.shared.durable.send_replace(Some(last));
         }
+        Ok(())
     }
 
     /// Whether everything has been written so far.

@@ -1,7 +1,7 @@
 //! Defers responses that the other member doesn't wait for, so that they share a packet with the next one.
 //!
-//! A message costs a system call on both sides and wakes a thread. Of the ten messages of a forwarded write, three are
-//! of this kind: each follower's response to the new committed position, and the leader's response to a forwarded
+//! A message costs a system call on both sides and wakes a thread. Two kinds of messages of a forwarded write can
+//! wait: a follower's response to the new committed position, and the leader's response to a forwarded
 //! proposal, whose result the proposer gets from its own state machine.
 
 use std::{

@@ -5,18 +5,29 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use futures::{Stream, StreamExt, stream::BoxStream};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::peer as pb;
 use tokio::time::{Instant, timeout};
 use tonic::{
-    Status,
+    Status, Streaming,
     metadata::{MetadataMap, MetadataValue},
     transport::{Channel, Endpoint},
 };
 
-use super::{Client, confirmations::Confirmations, connector::Connector};
-use crate::{Network, identity::Identity};
+use super::{
+    Client, bare,
+    confirmations::Confirmations,
+    connector::Connector,
+    limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES},
+};
+use crate::{
+    Network,
+    identity::Identity,
+    task_group::{TaskGroup, outside_group},
+    types::LogId,
+};
 
 /// Id of the cluster that the request is for; 0 if the sender does not know it yet.
 const CLUSTER_HEADER: &str = "trireme-cluster";
@@ -25,14 +36,17 @@ const RECEIVER_HEADER: &str = "trireme-to";
 /// Id of the member that sends the request.
 const SENDER_HEADER: &str = "trireme-from";
 
-/// Largest message.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
+pub(super) const APPEND_PATH: &str = "/trireme.peer.Peer/Append";
+pub(super) const FORWARD_PATH: &str = "/trireme.peer.Peer/Forward";
+
 /// HTTP/2 window of a stream and of a connection.
 const FLOW_CONTROL_WINDOW: u32 = 8 << 20;
-/// Time between HTTP/2 pings on an idle connection.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for the answer to a ping, after which the connection counts as broken.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time to open a bare stream. gRPC takes over after it, because its attempts to connect outlast their callers: the first
+/// addresses of a member may not answer.
+pub(super) const UPGRADE_TIMEOUT: Duration = Duration::from_millis(900);
+
+/// One direction of a streaming call.
+pub(crate) type Messages<M> = BoxStream<'static, Result<M, Status>>;
 
 /// Sender of a request, from its headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,9 +87,9 @@ fn header(headers: &MetadataMap, name: &'static str) -> Result<u64, Status> {
 /// another kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionKind {
-    /// Log entries.
+    /// Log entries while the leader searches the end of the member's log.
     Append,
-    /// Heartbeats, votes and the control stream.
+    /// Heartbeats and votes.
     Control,
     Snapshot,
 }
@@ -87,6 +101,8 @@ pub(crate) struct Links {
     network: Option<Arc<dyn Network>>,
     links: Mutex<HashMap<u64, Arc<Link>>>,
     pub(crate) confirmations: Confirmations,
+    /// Runs the streams between members.
+    pub(crate) tasks: TaskGroup,
 }
 
 impl Links {
@@ -94,6 +110,7 @@ impl Links {
         identity: Arc<Identity>,
         tls: Option<Arc<rustls::ClientConfig>>,
         network: Option<Arc<dyn Network>>,
+        tasks: TaskGroup,
     ) -> Self {
         Self {
             identity,
@@ -101,6 +118,7 @@ impl Links {
             network,
             links: Mutex::default(),
             confirmations: Confirmations::default(),
+            tasks,
         }
     }
 
@@ -139,6 +157,7 @@ impl Links {
             snapshot: channel(&connector),
             connector,
             up_since,
+            announced: Mutex::default(),
         }
     }
 }
@@ -155,6 +174,8 @@ pub(crate) struct Link {
     snapshot: Channel,
     /// When the control stream was opened, if it is open.
     up_since: UpSince,
+    /// The last [announcement](crate::early_commit) to the member.
+    pub(super) announced: Mutex<Option<LogId>>,
 }
 
 impl Link {
@@ -182,6 +203,62 @@ impl Link {
             request.metadata_mut().insert(name, value.expect("hex digits are valid in headers"));
         }
         request
+    }
+
+    /// Opens a [bare stream](bare) for the call with this path; `None` if the call is to use gRPC.
+    async fn open_bare(&self, path: &'static str) -> Result<Option<bare::Connection>, Status> {
+        let (connector, headers) = (self.connector.clone(), self.request(()).into_parts().0);
+        let opening = async move {
+            let io = connector.connect().await;
+            let io = io.map_err(|error| Status::unavailable(stdx::chain(&error)))?;
+            // A proxy between the members may speak HTTP/2 only.
+            Ok(bare::request_upgrade(io, path, headers.into_headers()).await.ok().flatten())
+        };
+        let opened = outside_group(timeout(UPGRADE_TIMEOUT, opening)).await;
+        opened.and_then(Result::ok).unwrap_or(Ok(None))
+    }
+
+    /// Opens a stream of append requests that lasts.
+    pub(crate) async fn append(
+        &self,
+        requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
+    ) -> Result<Messages<pb::AppendResponse>, Status> {
+        match self.open_bare(APPEND_PATH).await? {
+            Some(connection) => Ok(connection.call(requests).boxed()),
+            None => {
+                self.append_by_grpc(ConnectionKind::Append, requests).await.map(StreamExt::boxed)
+            }
+        }
+    }
+
+    /// Opens a stream of append requests on an existing connection.
+    pub(crate) async fn append_by_grpc(
+        &self,
+        kind: ConnectionKind,
+        requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
+    ) -> Result<Streaming<pb::AppendResponse>, Status> {
+        Ok(self.client(kind).append(self.request(requests)).await?.into_inner())
+    }
+
+    /// Opens the control stream, and the connection for votes, so that an election needs no handshake.
+    pub(crate) async fn forward(
+        &self,
+        requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
+    ) -> Result<Messages<pb::ForwardResponse>, Status> {
+        let mut client = self.client(ConnectionKind::Control);
+        let any_call = client.membership(pb::MembershipRequest {});
+        match tokio::try_join!(biased; self.open_bare(FORWARD_PATH), any_call)? {
+            (Some(connection), _) => Ok(connection.call(requests).boxed()),
+            (None, _) => self.forward_by_grpc(requests).await,
+        }
+    }
+
+    pub(crate) async fn forward_by_grpc(
+        &self,
+        requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
+    ) -> Result<Messages<pb::ForwardResponse>, Status> {
+        let mut client = self.client(ConnectionKind::Control);
+        Ok(client.forward(self.request(requests)).await?.into_inner().boxed())
     }
 
     pub(crate) async fn request_vote(

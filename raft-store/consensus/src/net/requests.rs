@@ -5,7 +5,10 @@ use proto::peer::{
     ForwardRequest, ForwardResponse, ReadIndex, forward_request::Request, forward_response::Failure,
 };
 
-use crate::{Error, components::Components, membership::Change, net::confirmations::Witness};
+use crate::{
+    Error, components::Components, membership::Change, net::confirmations::Witness,
+    task_group::outside_group,
+};
 
 /// Serves one request of the member `from`.
 pub(super) async fn serve(
@@ -43,14 +46,26 @@ async fn respond(
             let witness = is_witness.then_some(Witness { id: from, term });
             response.index = Box::pin(components.read_indexes.confirm_leadership(witness)).await?;
         }
-        Request::Call(request) => response.answer = components.service.call(request).await?,
-        Request::Ask(request) => response.answer = components.service.ask(request).await?,
+        // The state machine may wait for its locks.
+        Request::Call(request) => {
+            let service = components.service.clone();
+            let answer = outside_group(async move { service.call(request).await }).await;
+            response.answer = answer.ok_or(Error::Stopped)??;
+        }
+        Request::Ask(request) => {
+            let service = components.service.clone();
+            let answer = outside_group(async move { service.ask(request).await }).await;
+            response.answer = answer.ok_or(Error::Stopped)??;
+        }
         Request::Change(change) => {
             let unknown = || Error::Membership("a change that this version does not know".into());
             let change = Change::from_wire(change).ok_or_else(unknown)?;
             Box::pin(components.membership.change_as_leader(change)).await?;
         }
-        Request::Pulse(_) => response.pulse = Some(components.health.message()),
+        Request::Pulse(_) => {
+            let health = components.health.clone();
+            response.pulse = outside_group(async move { health.message() }).await;
+        }
         Request::IsDead(id) => {
             response.is_dead = Box::pin(components.process_deaths.confirms_death(id)).await;
         }

@@ -1,41 +1,30 @@
-//! gRPC service for the other members.
+//! The service for the other members: gRPC, and upgrades to [bare streams](bare).
 
-use std::{
-    io,
-    num::NonZeroU64,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{io, num::NonZeroU64, sync::Arc};
 
-use futures::{StreamExt, stream::BoxStream};
+use futures::StreamExt;
 use http_body_util::BodyExt;
+use hyper::upgrade::OnUpgrade;
 use openraft::raft::TransferLeaderRequest;
-use proto::peer::{
-    self as pb, forward_request, forward_response::Failure, peer_server::PeerServer,
-    snapshot_chunk::Part,
-};
-use stdx::serve::{Accept, PeerInfo};
+use prost::Message;
+use proto::peer::{self as pb, peer_server::PeerServer, snapshot_chunk::Part};
+use stdx::serve::{Accept, Body, PeerInfo};
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 use super::{
-    deferred::{Deferred, Urgency},
-    link::MAX_MESSAGE_BYTES,
-    requests,
+    bare,
+    limits::MAX_MESSAGE_BYTES,
+    link::{APPEND_PATH, FORWARD_PATH, Messages, check_headers},
+    streams,
 };
 use crate::{
     adapter::Snapshot,
     components::Components,
-    net::link::check_headers,
     snapshot::{Receiver, blocking},
     types::{SnapshotMeta, Vote},
     wire,
 };
-
-/// Requests of one member's control stream in progress at once.
-const MAX_CONCURRENT_REQUESTS: usize = 4096;
 
 /// Serves other members until this one ends.
 pub(crate) async fn listen<L: Accept>(
@@ -44,16 +33,17 @@ pub(crate) async fn listen<L: Accept>(
     components: Arc<Components>,
 ) {
     let stop = components.replica.stop.clone();
-    let service = PeerServer::new(Service { components })
+    let service = Arc::new(Service { components });
+    let grpc = PeerServer::from_arc(service.clone())
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
     stdx::serve::listen("peer", listener, tls, stop, move |_: PeerInfo, request| {
-        let service = service.clone();
+        let (service, grpc) = (service.clone(), grpc.clone());
         async move {
-            let response = match service.oneshot(request).await {
-                Ok(response) => response,
-                Err(never) => match never {},
-            };
+            if bare::is_requested(&request) {
+                return service.upgrade(request).unwrap_or_else(Status::into_http);
+            }
+            let Ok(response) = grpc.oneshot(request).await;
             response.map(|body| body.map_err(Into::into).boxed_unsync())
         }
     })
@@ -83,23 +73,35 @@ impl Service {
         Ok(sender.id)
     }
 
-    /// Ends a stream when the peer is removed from the cluster, or when this member ends: an
-    /// orderly shutdown waits for open streams.
-    fn until_ended<T: Send + 'static>(
+    /// Accepts the upgrade of a connection to a [bare stream](bare), and serves that in a task of its own.
+    fn upgrade<B>(&self, mut request: http::Request<B>) -> Result<http::Response<Body>, Status> {
+        let upgrade = hyper::upgrade::on(&mut request);
+        let path = request.uri().path().to_owned();
+        let from = self.check(&Request::from_http(request))?;
+        match path.as_str() {
+            APPEND_PATH => self.serve_bare(upgrade, from, streams::append),
+            FORWARD_PATH => self.serve_bare(upgrade, from, streams::forward),
+            _ => return Err(Status::unimplemented(format!("{path} has no bare stream"))),
+        }
+        Ok(bare::accept())
+    }
+
+    fn serve_bare<Q: Message + Default + 'static, R: Message + 'static>(
         &self,
-        peer: u64,
-        stream: impl futures::Stream<Item = T> + Send + 'static,
-    ) -> BoxStream<'static, T> {
-        let stop = self.components.replica.stop.clone();
-        let removed = self.components.removed.wait(peer);
-        let end = async move {
-            tokio::select! {
-                biased;
-                () = stop.triggered() => {}
-                () = removed => {}
-            }
+        upgrade: OnUpgrade,
+        from: u64,
+        handler: fn(&Arc<Components>, u64, Messages<Q>) -> Messages<R>,
+    ) {
+        let (components, stop) = (self.components.clone(), self.components.replica.stop.clone());
+        let serving = async move {
+            let connection = bare::Connection::after(upgrade).await.map_err(io::Error::other)?;
+            connection.serve(|requests| handler(&components, from, requests)).await
         };
-        stream.take_until(Box::pin(end)).boxed()
+        self.components.peers.links.tasks.spawn("consensus-bare-stream", async move {
+            if let Some(Err(error)) = stop.guard(serving).await {
+                tracing::debug!(peer = format!("{from:x}"), %error, "bare stream failed");
+            }
+        });
     }
 
     /// Receives the rest of a snapshot and installs it.
@@ -142,49 +144,15 @@ impl Service {
 
 #[tonic::async_trait]
 impl pb::peer_server::Peer for Service {
-    type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;
-    type ForwardStream = BoxStream<'static, Result<pb::ForwardResponse, Status>>;
+    type AppendStream = Messages<pb::AppendResponse>;
+    type ForwardStream = Messages<pb::ForwardResponse>;
 
     async fn append(
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.check(&request)?;
-        let detector = self.components.leader_silence.clone();
-        detector.stream_started(from);
-        // Reads wait for the responses to heartbeats, whose stream never carries entries.
-        let is_replication = Arc::new(AtomicBool::new(false));
-        let has_entries = is_replication.clone();
-        let requests = request.into_inner().scan((), move |(), message| {
-            let request = message.ok().map(wire::to_append_request);
-            std::future::ready(match request {
-                Some(Ok(request)) => {
-                    detector.message_received(from);
-                    has_entries.fetch_or(!request.entries.is_empty(), Ordering::Relaxed);
-                    Some(request)
-                }
-                Some(Err(error)) => {
-                    tracing::error!(peer = format!("{from:x}"), %error, "invalid append request");
-                    None
-                }
-                None => None,
-            })
-        });
-        let raft = &self.components.replica.raft;
-        let results = raft.stream_append(self.until_ended(from, requests));
-        let mut reported = None;
-        let responses = results.map(move |result| {
-            let matched = result.as_ref().ok().and_then(|result| result.as_ref().ok().copied());
-            let is_known =
-                matched.is_some() && std::mem::replace(&mut reported, matched) == matched;
-            let response = result.map(wire::append_response).map_err(unavailable);
-            if is_known && is_replication.load(Ordering::Relaxed) {
-                Urgency::Later(response)
-            } else {
-                Urgency::Now(response)
-            }
-        });
-        Ok(Response::new(Deferred::new(self.until_ended(from, responses)).boxed()))
+        Ok(Response::new(streams::append(&self.components, from, request.into_inner().boxed())))
     }
 
     async fn vote(
@@ -279,25 +247,7 @@ impl pb::peer_server::Peer for Service {
         request: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let from = self.check(&request)?;
-        let components = self.components.clone();
-        let responses = request
-            .into_inner()
-            .scan((), |(), message| std::future::ready(message.ok()))
-            .map(move |request| {
-                let components = components.clone();
-                let is_proposal =
-                    matches!(request.request, Some(forward_request::Request::Propose(_)));
-                async move {
-                    let response = requests::serve(&components, from, request).await;
-                    if is_proposal && response.failure() == Failure::None {
-                        Urgency::Later(Ok(response))
-                    } else {
-                        Urgency::Now(Ok(response))
-                    }
-                }
-            })
-            .buffer_unordered(MAX_CONCURRENT_REQUESTS);
-        Ok(Response::new(Deferred::new(self.until_ended(from, responses)).boxed()))
+        Ok(Response::new(streams::forward(&self.components, from, request.into_inner().boxed())))
     }
 }
 
@@ -313,5 +263,41 @@ fn disk_error(error: &io::Error) -> Status {
     match error.kind() {
         io::ErrorKind::InvalidData => invalid(error),
         _ => unavailable(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::peer::forward_request::Request::Pulse;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::{net::link::Links, task_group::TaskGroup, tests::cluster::Cluster};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_member_that_serves_only_grpc_gets_both_streams_over_grpc() {
+        let cluster = Cluster::start(1).await;
+        let components = cluster.handle(cluster.leader().await).components.clone();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let urls = [format!("http://{}", listener.local_addr().unwrap())];
+        let (identity, stop) = (components.identity.clone(), components.replica.stop.clone());
+        let grpc = PeerServer::new(Service { components });
+        tokio::spawn(stdx::serve::listen("peer", listener, None, stop, move |_, request| {
+            let called = grpc.clone().oneshot(request);
+            async { called.await.unwrap().map(|body| body.map_err(Into::into).boxed_unsync()) }
+        }));
+        let links = Links::new(identity, None, None, TaskGroup::start().unwrap());
+        let link = links.link(cluster.id(0), &urls);
+
+        let request = Some(Pulse(pb::Pulse::default()));
+        let request = pb::ForwardRequest { request, ..Default::default() };
+        let mut responses = link.forward(tokio_stream::once(request)).await.unwrap();
+        assert!(responses.next().await.unwrap().unwrap().pulse.is_some());
+
+        let vote = Some(pb::Vote { term: 0, node: 1, committed: true });
+        let request = pb::AppendRequest { vote, ..Default::default() };
+        let mut responses = link.append(tokio_stream::once(request)).await.unwrap();
+        let outcome = responses.next().await.unwrap().unwrap().outcome();
+        assert_eq!(outcome, pb::append_response::Outcome::HigherVote);
     }
 }

@@ -12,7 +12,10 @@ use proto::etcdserverpb::{
     LeaseCheckpoint, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 };
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 
 use super::{checkpoints, deadlines::Deadlines};
 use crate::{apply::LeaseChange, corruption, metrics, state::CurrentState};
@@ -111,15 +114,23 @@ impl Lessor {
 
     /// Confirms that this member still leads the term of its timers: otherwise another leader may
     /// have restarted them.
-    async fn confirm(&self) -> Result<u64, consensus::Error> {
+    ///
+    /// With `catches_up`, waits until it has applied all committed entries: a follower may have applied a grant before.
+    async fn confirm(&self, catches_up: bool) -> Result<u64, consensus::Error> {
         let term = self.term().ok_or(consensus::Error::NotLeader)?;
         let consensus = self.consensus()?;
-        consensus.read_index().await?;
+        let index = consensus.read_index().await?;
+        if catches_up {
+            let applied = timeout(consensus::PROPOSE_TIMEOUT, consensus.wait_applied(index));
+            applied.await.map_err(|_| consensus::Error::Timeout)??;
+        }
         if self.term() == Some(term) { Ok(term) } else { Err(consensus::Error::NotLeader) }
     }
 
     async fn renew(&self, id: i64) -> Result<LeaseKeepAliveResponse, consensus::Error> {
-        let term = self.confirm().await?;
+        // The renewal of a known lease must not wait for a slow apply loop: the lease would expire meanwhile.
+        let is_known = self.deadlines.lock().left(Instant::now(), id).is_some();
+        let term = self.confirm(!is_known).await?;
         self.clear_checkpoint(term, id).await?;
         let mut deadlines = self.deadlines.lock();
         if deadlines.term() != Some(term) {
@@ -148,7 +159,7 @@ impl Lessor {
         &self,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, consensus::Error> {
-        self.confirm().await?;
+        self.confirm(true).await?;
         let id = request.id;
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() };
         let left = self.deadlines.lock().left(Instant::now(), id);
