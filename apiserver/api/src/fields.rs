@@ -56,7 +56,13 @@ fn find_mut<'a>(object: &'a mut Value, path: &str) -> Option<&'a mut Value> {
 /// Splits a path into its steps.
 fn steps(path: &str) -> impl Iterator<Item = Cow<'_, str>> {
     // Steps are short: comparing each character is faster than a search.
-    path.strip_prefix('/').unwrap_or(path).split(['/']).map(unescaped)
+    let mut rest = Some(path.strip_prefix('/').unwrap_or(path));
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let end = text.bytes().position(|byte| byte == b'/').unwrap_or(text.len());
+        rest = text.get(end + 1..);
+        Some(unescaped(&text[..end]))
+    })
 }
 
 /// Parses the index of an item, which has no sign and no leading zeros.
@@ -190,6 +196,14 @@ pub fn set(object: &mut Value, path: &str, value: impl Into<Value>) {
         at = map.entry(key).or_insert(Value::Null);
     }
     *at = value.into();
+}
+
+/// Appends an item to the list at a path; creates the list if there is none.
+pub fn push(object: &mut Value, path: &str, item: Value) {
+    match find_mut(object, path).and_then(Value::as_array_mut) {
+        Some(items) => items.push(item),
+        None => set(object, path, vec![item]),
+    }
 }
 
 /// Removes a field and returns it.

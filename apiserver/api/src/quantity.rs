@@ -6,7 +6,7 @@
 //! Limits: quantities are rounded up to nano, away from zero. Those with a binary suffix are at most 2^63-1. Only the
 //! first 38 digits are read.
 
-use std::{cmp::Ordering, fmt, str::FromStr};
+use std::{borrow::Cow, cmp::Ordering, fmt, str::FromStr};
 
 /// Digits that a mantissa can have.
 const MAX_DIGITS: usize = 38;
@@ -268,7 +268,10 @@ impl FromStr for Quantity {
         }
         let parts = split(text)?;
         let (base, exponent, format) = suffix(parts.suffix)?;
-        let digits = format!("{}{}", parts.whole, parts.fraction);
+        let digits: Cow<'_, str> = match parts.fraction {
+            "" => parts.whole.into(),
+            fraction => [parts.whole, fraction].concat().into(),
+        };
         let all = digits.trim_end_matches('0');
         let zeros = digits.len() - all.len();
         let all = all.trim_start_matches('0');
@@ -326,7 +329,7 @@ impl fmt::Display for Quantity {
             1 => "0",
             _ => "00",
         };
-        let number = format!("{}{zeros}", self.mantissa);
+        let number = format_args!("{}{zeros}", self.mantissa);
         let suffix = DECIMAL.iter().find(|(_, power)| *power == exponent);
         match (self.format, suffix) {
             (Format::Exponent, _) if exponent == 0 => write!(f, "{number}"),

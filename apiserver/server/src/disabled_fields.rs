@@ -45,7 +45,7 @@ const PROJECTION: [(&str, &[&str]); 6] = [
 
 /// Removes disabled fields of the PodSpec at a JSON pointer.
 pub(crate) fn remove_from_pod(object: &mut Value, pointer: &str) {
-    let Some(spec) = object.pointer_mut(pointer) else { return };
+    let Some(spec) = fields::object_mut(object, pointer) else { return };
     POD.iter().for_each(|path| remove_at(spec, path));
     for key in ["containers", "initContainers", "ephemeralContainers"] {
         for container in fields::list_mut(spec, key) {

@@ -13,7 +13,7 @@ use super::{
 
 /// Parses a body.
 pub(super) fn scan(bytes: &[u8]) -> Result<Doc<'_>, Error> {
-    let mut scanner = Scanner { bytes, at: 0 };
+    let mut scanner = Scanner { bytes, text: str::from_utf8(bytes).unwrap_or_default(), at: 0 };
     scanner.skip_spaces();
     let doc = scanner.value(0).map_err(Error::Syntax)?;
     scanner.skip_spaces();
@@ -33,6 +33,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<(Value, Vec<String>), Error> {
 
 struct Scanner<'a> {
     bytes: &'a [u8],
+    /// `bytes` as text; empty unless they are UTF-8.
+    text: &'a str,
     at: usize,
 }
 
@@ -63,6 +65,12 @@ impl<'a> Scanner<'a> {
         while matches!(self.bytes.get(self.at), Some(b' ' | b'\t' | b'\r' | b'\n')) {
             self.at += 1;
         }
+    }
+
+    /// The text from an offset to the current one, with replacement characters for invalid bytes.
+    fn since(&self, start: usize) -> Cow<'a, str> {
+        let lossy = || String::from_utf8_lossy(&self.bytes[start..self.at]);
+        self.text.get(start..self.at).map_or_else(lossy, Cow::Borrowed)
     }
 
     fn peek(&self) -> Result<u8, String> {
@@ -189,7 +197,7 @@ impl<'a> Scanner<'a> {
                 c => return Err(unexpected(c, "in exponent of numeric literal")),
             }
         }
-        Ok(String::from_utf8_lossy(&self.bytes[start..self.at]))
+        Ok(self.since(start))
     }
 
     fn string(&mut self) -> Result<Cow<'a, str>, String> {
@@ -198,7 +206,7 @@ impl<'a> Scanner<'a> {
         loop {
             match self.peek()? {
                 b'"' => {
-                    let text = String::from_utf8_lossy(&self.bytes[start..self.at]);
+                    let text = self.since(start);
                     self.at += 1;
                     return Ok(text);
                 }
@@ -211,7 +219,7 @@ impl<'a> Scanner<'a> {
 
     /// The rest of a string, from an escape sequence on.
     fn escaped(&mut self, start: usize) -> Result<String, String> {
-        let mut out = String::from_utf8_lossy(&self.bytes[start..self.at]).into_owned();
+        let mut out = self.since(start).into_owned();
         let mut plain = self.at;
         loop {
             let c = self.peek()?;
@@ -222,7 +230,7 @@ impl<'a> Scanner<'a> {
                 self.at += 1;
                 continue;
             }
-            out.push_str(&String::from_utf8_lossy(&self.bytes[plain..self.at]));
+            out.push_str(&self.since(plain));
             self.at += 1;
             if c == b'"' {
                 return Ok(out);

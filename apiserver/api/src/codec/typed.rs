@@ -6,7 +6,7 @@
 use std::fmt::{Display, Write as _};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, map::Entry};
 
 use super::{
     depth::check_depth,
@@ -84,9 +84,9 @@ pub(super) fn decode_doc(
     let mut decoder = Decoder {
         reports_problems: strictness != Strictness::Ignore,
         problems: Problems::after(problems),
-        path: String::new(),
-        structs: Vec::new(),
-        fields: Vec::new(),
+        path: String::with_capacity(128),
+        structs: Vec::with_capacity(16),
+        fields: Vec::with_capacity(16),
         first_error: None,
         empty_lists: Vec::new(),
     };
@@ -161,8 +161,8 @@ struct Decoder<'t> {
     problems: Problems,
     /// Path of the current value, such as `spec.containers[0].image`.
     path: String,
-    /// Names of the structs around the current value, innermost last.
-    structs: Vec<&'t str>,
+    /// Structs around the current value, innermost last.
+    structs: Vec<Ty<'t>>,
     /// Fields around the current value, including embedded structs, for errors about types.
     fields: Vec<&'t str>,
     /// The error about the first value of a wrong type.
@@ -199,9 +199,14 @@ impl<'t> Decoder<'t> {
         Ok(value)
     }
 
+    /// Name of the innermost struct, without its package.
+    fn struct_name(&self) -> Option<&'t str> {
+        self.structs.last()?.name().rsplit('.').next()
+    }
+
     /// Name of the Go type of the current value, with the names that the registry lacks.
     fn collection_type(&self, ty: Ty<'_>) -> String {
-        let key = match (self.structs.last().copied(), self.fields.last().copied(), ty.node()) {
+        let key = match (self.struct_name(), self.fields.last().copied(), ty.node()) {
             (_, Some("x-kubernetes-validations"), Node::List(_)) => {
                 return "v1.ValidationRules".to_owned();
             }
@@ -224,7 +229,7 @@ impl<'t> Decoder<'t> {
     ) -> Result<Value, Error> {
         let mut out = Map::new();
         let length = self.path.len();
-        self.structs.push(ty.name().rsplit('.').next().unwrap_or_default());
+        self.structs.push(ty);
         for (key, doc) in fields {
             if self.reports_problems {
                 if length > 0 {
@@ -239,7 +244,8 @@ impl<'t> Decoder<'t> {
                 }
                 None => self.problem("unknown"),
                 Some(field) => {
-                    if out.contains_key(key.as_ref()) {
+                    let place = out.entry(&*key);
+                    if matches!(place, Entry::Occupied(_)) {
                         self.problem("duplicate");
                     }
                     let depth = self.fields.len();
@@ -250,11 +256,11 @@ impl<'t> Decoder<'t> {
                     let inner = ty.at(field.ty);
                     let value = self.below(&key, inner, doc)?;
                     self.fields.truncate(depth);
-                    match out.get_mut(key.as_ref()) {
-                        Some(earlier) if matches!(inner.node(), Node::Struct(_) | Node::Map(_)) => {
-                            add_to(earlier, value);
-                        }
-                        _ => _ = out.insert(key.into_owned(), value),
+                    let is_merged = matches!(inner.node(), Node::Struct(_) | Node::Map(_));
+                    match place {
+                        Entry::Vacant(place) => _ = place.insert(value),
+                        Entry::Occupied(earlier) if is_merged => add_to(earlier.into_mut(), value),
+                        Entry::Occupied(earlier) => *earlier.into_mut() = value,
                     }
                 }
             }
@@ -428,7 +434,7 @@ impl<'t> Decoder<'t> {
 
     /// Error about a type. For types with their own decoder in Go it ends decoding, and hides earlier errors.
     fn wrong_type(&self, found: &str, expected: &str) -> Error {
-        let place = match self.structs.last() {
+        let place = match self.struct_name() {
             Some(name) if !self.fields.is_empty() => {
                 format!("Go struct field {name}.{}", self.fields.join("."))
             }

@@ -123,7 +123,10 @@ pub(crate) fn is_bytes(name: &str) -> bool {
 }
 
 /// Warns about a fractional number of bytes.
-pub(crate) fn fractional_bytes_warning(path: &str, value: &Value) -> Option<String> {
+pub(crate) fn fractional_bytes_warning(
+    path: impl std::fmt::Display,
+    value: &Value,
+) -> Option<String> {
     let text = value.as_str()?;
     let quantity: Quantity = text.parse().ok()?;
     (!quantity.is_exact(0))

@@ -114,11 +114,11 @@ pub(crate) fn set_pending(object: &mut Value) {
     }
 }
 
-pub(crate) fn spec_warnings(spec: &Value, path: &str, out: &mut Vec<String>) {
+pub(crate) fn spec_warnings(spec: &Value, path: impl std::fmt::Display, out: &mut Vec<String>) {
     for key in ["requests", "limits"] {
-        let value = get(spec, &format!("/resources/{key}/storage"));
+        let value = get(get(get(spec, "resources"), key), "storage");
         out.extend(resource_list::fractional_bytes_warning(
-            &format!("{path}.resources.{key}[storage]"),
+            format_args!("{path}.resources.{key}[storage]"),
             value,
         ));
     }

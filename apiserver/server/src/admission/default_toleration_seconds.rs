@@ -29,21 +29,17 @@ impl Plugin for DefaultTolerationSeconds {
 }
 
 fn complete(pod: &mut Value) {
-    let mut tolerations = fields::list(pod, "/spec/tolerations").to_vec();
-    let before = tolerations.len();
     for key in TAINTS {
         let tolerates = |toleration: &Value| {
             let own = fields::text(toleration, "/key");
             (own.is_empty() || own == key)
                 && matches!(fields::text(toleration, "/effect"), "" | "NoExecute")
         };
-        if !tolerations.iter().any(tolerates) {
-            tolerations.push(json!({"key": key, "operator": "Exists", "effect": "NoExecute",
-                "tolerationSeconds": TOLERATION_SECONDS}));
+        if !fields::list(pod, "/spec/tolerations").iter().any(tolerates) {
+            let toleration = json!({"key": key, "operator": "Exists", "effect": "NoExecute",
+                "tolerationSeconds": TOLERATION_SECONDS});
+            fields::push(pod, "/spec/tolerations", toleration);
         }
-    }
-    if tolerations.len() > before {
-        fields::set(pod, "/spec/tolerations", tolerations);
     }
 }
 

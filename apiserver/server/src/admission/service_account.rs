@@ -184,15 +184,12 @@ fn mount(pod: &mut Value) {
                 continue;
             }
             needed = true;
-            let mut mounts = mounts.to_vec();
-            mounts.push(json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH}));
-            fields::set(container, "/volumeMounts", mounts);
+            let mount = json!({"name": name, "readOnly": true, "mountPath": MOUNT_PATH});
+            fields::push(container, "/volumeMounts", mount);
         }
     }
     if needed && !has_volume {
-        let mut volumes = fields::list(pod, "/spec/volumes").to_vec();
-        volumes.push(volume(&name));
-        fields::set(pod, "/spec/volumes", volumes);
+        fields::push(pod, "/spec/volumes", volume(&name));
     }
 }
 

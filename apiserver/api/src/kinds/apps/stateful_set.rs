@@ -251,7 +251,7 @@ fn warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     for (at, claim) in list(new, "/spec/volumeClaimTemplates").iter().enumerate() {
         volume_claim::spec_warnings(
             &claim["spec"],
-            &format!("spec.volumeClaimTemplates[{at}]{spec}"),
+            format_args!("spec.volumeClaimTemplates[{at}]{spec}"),
             &mut out,
         );
     }

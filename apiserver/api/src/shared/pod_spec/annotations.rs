@@ -179,7 +179,7 @@ pub(crate) fn sole_app_armor_annotation<'a>(
     let field = "/securityContext/appArmorProfile";
     let annotation = metadata
         .get("annotations")?
-        .get(format!("{APP_ARMOR_PREFIX}{}", text(container, "name")))?
+        .get([APP_ARMOR_PREFIX, text(container, "name")].concat())?
         .as_str()?;
     let is_redundant = has(container, field)
         || app_armor_field(annotation).is_some_and(|profile| profile == *get(spec, field));

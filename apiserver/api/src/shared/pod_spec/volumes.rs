@@ -83,12 +83,12 @@ fn field_ref(item: &mut Value) {
 
 pub(crate) fn warnings(spec: &Value, path: &str, out: &mut Vec<String>) {
     for (index, volume) in list(spec, "volumes").iter().enumerate() {
-        let path = format!("{path}.volumes[{index}]");
-        volume_source::deprecation_warnings(volume, &path, &[], out);
+        let path = format_args!("{path}.volumes[{index}]");
+        volume_source::deprecation_warnings(volume, path, &[], out);
         let claim = get(volume, "/ephemeral/volumeClaimTemplate/spec");
         volume_claim::spec_warnings(
             claim,
-            &format!("{path}.ephemeral.volumeClaimTemplate.spec"),
+            format_args!("{path}.ephemeral.volumeClaimTemplate.spec"),
             out,
         );
         volume_overlaps::warnings(volume, out);

@@ -1,6 +1,9 @@
 //! Warnings about a Pod spec and the annotations beside it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use serde_json::Value;
 
@@ -46,6 +49,9 @@ pub(crate) fn warnings(
 
 fn annotations(metadata: &Value, spec: &Value, path: &str, out: &mut Vec<String>) {
     let annotations = get(metadata, "annotations");
+    if !entries(annotations, "").any(|(key, _)| key.contains(".kubernetes.io/")) {
+        return;
+    }
     let mut warn = |key: &str, what: &str| {
         if annotations.get(key).is_some() {
             out.push(format!("{path}.annotations[{key}]: {what}"));
@@ -94,13 +100,13 @@ fn spec(spec: &Value, path: &str, out: &mut Vec<String>) {
         out.push(format!("{path}.resourceClaims: has no effect in this cluster: {reason}"));
     }
     for (key, index, container) in containers(spec) {
-        self::container(container, &format!("{path}.{key}[{index}]"), out);
+        self::container(container, format_args!("{path}.{key}[{index}]"), out);
     }
     ports(spec, path, out);
     for (name, value) in entries(spec, "overhead").filter(|(name, _)| resource_list::is_bytes(name))
     {
         out.extend(resource_list::fractional_bytes_warning(
-            &format!("{path}.overhead[{name}]"),
+            format_args!("{path}.overhead[{name}]"),
             value,
         ));
     }
@@ -182,14 +188,14 @@ fn addresses(spec: &Value, path: &str, out: &mut Vec<String>) {
     }
 }
 
-fn container(container: &Value, path: &str, out: &mut Vec<String>) {
+fn container(container: &Value, path: fmt::Arguments<'_>, out: &mut Vec<String>) {
     for key in ["limits", "requests"] {
         let amounts = get(get(container, "resources"), key).as_object();
         for (name, value) in
             amounts.into_iter().flatten().filter(|(name, _)| resource_list::is_bytes(name))
         {
             out.extend(resource_list::fractional_bytes_warning(
-                &format!("{path}.resources.{key}[{name}]"),
+                format_args!("{path}.resources.{key}[{name}]"),
                 value,
             ));
         }
@@ -214,10 +220,10 @@ fn container(container: &Value, path: &str, out: &mut Vec<String>) {
 
 /// Warns about ports that are defined twice in all containers, or whose names are.
 fn ports(spec: &Value, path: &str, out: &mut Vec<String>) {
-    let mut all: Vec<(String, &Value)> = Vec::new();
+    let mut all = Vec::new();
     for (key, index, container) in containers(spec) {
         for (at, port) in list(container, "ports").iter().enumerate() {
-            all.push((format!("{path}.{key}[{index}].ports[{at}]"), port));
+            all.push((fmt::from_fn(move |f| write!(f, "{path}.{key}[{index}].ports[{at}]")), port));
         }
     }
     for (at, (here, port)) in all.iter().enumerate() {
@@ -249,7 +255,7 @@ fn ports(spec: &Value, path: &str, out: &mut Vec<String>) {
             out.push(format!("{here}: {how} port definition with {there}"));
         }
     }
-    let mut names: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut names = BTreeMap::new();
     for (here, port) in &all {
         match text(port, "name") {
             "" => {}

@@ -7,7 +7,7 @@ pub(crate) mod volume_kind;
 use serde_json::Value;
 
 use crate::{
-    fields::{get, list, object_mut, set_if_null, set_if_zero, text},
+    fields::{get, has, list, object_mut, set_if_null, set_if_zero, text},
     shared::{
         downward_api, metadata, volume_claim, volume_files, volume_source::volume_kind::VolumeKind,
     },
@@ -232,12 +232,12 @@ const DEPRECATED: [(&str, &str, &str); 9] = [
 /// Warns about deprecated sources other than `except`.
 pub(crate) fn deprecation_warnings(
     holder: &Value,
-    path: &str,
+    path: impl std::fmt::Display,
     except: &[&str],
     out: &mut Vec<String>,
 ) {
     for (key, name, what) in DEPRECATED {
-        if !except.contains(&key) && holder.get(key).is_some_and(|source| !source.is_null()) {
+        if !except.contains(&key) && has(holder, key) {
             out.push(format!("{path}.{name}: {what}"));
         }
     }

@@ -78,7 +78,9 @@ fn pod(review: &Review<'_>, namespace: &Value, pod: &Value) -> Result<(), Status
         return Ok(());
     }
     let policy = Policy::of(namespace, Mode::Enforce);
-    audit::annotate("pod-security.kubernetes.io/enforce-policy", policy.to_string());
+    if audit::is_at(audit::policy::Level::Metadata) {
+        audit::annotate("pod-security.kubernetes.io/enforce-policy", policy.to_string());
+    }
     annotate(namespace, pod);
     let found = violations(&policy, pod);
     if !found.is_empty() {
@@ -120,9 +122,7 @@ fn warn(review: &Review<'_>, policy: &Policy, pod: &Value) {
 
 /// Violations of a Pod or Pod template.
 fn violations(policy: &Policy, pod: &Value) -> Vec<Violation> {
-    let null = Value::Null;
-    let spec = pod.get("spec").unwrap_or(&null);
-    let annotations = pod.pointer("/metadata/annotations").unwrap_or(&null);
+    let (spec, annotations) = (fields::get(pod, "spec"), fields::get(pod, "/metadata/annotations"));
     match policy.level {
         Level::Privileged => Vec::new(),
         Level::Baseline => baseline::check(spec, annotations, false),
