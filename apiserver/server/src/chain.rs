@@ -11,7 +11,6 @@ use futures::FutureExt;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_body_util::BodyExt;
-use parking_lot::Mutex;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -350,13 +349,7 @@ async fn resource(
             return Ok(response);
         }
     };
-    let body = read(body).await?;
-    let warnings = Mutex::new(Vec::new());
-    let headers = parts.headers;
-    let footprint = Arc::default();
-    let empty_lists = Mutex::default();
-    let call =
-        Call { server, info, kind, user, headers, body, form, warnings, empty_lists, footprint };
+    let call = Call::new(server, info, kind, user, parts.headers, read(body).await?, form);
     let served = std::pin::pin!(rest::serve(&call));
     Ok(match call.body.len() > LARGE_BODY_BYTES {
         true => stdx::task::poll_in_place(served).await,

@@ -6,7 +6,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memchr::memmem::Finder;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeSeed, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, value::RawValue};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,9 +15,15 @@ use std::sync::LazyLock;
 
 /// Text before the first field of the metadata.
 const METADATA: &[u8] = b"\"metadata\":{";
+const MANAGED_FIELDS: &str = "managedFields";
 
 /// Encodes an object for the store.
 pub(crate) fn encode(object: &Value) -> Bytes {
+    encode_managed(object, None)
+}
+
+/// Encodes an object whose managed fields may be [apart](crate::managers) from it.
+pub(crate) fn encode_managed(object: &Value, mut entries: Option<&str>) -> Bytes {
     let mut out = Vec::with_capacity(4096);
     let empty = serde_json::Map::new();
     let object = object.as_object().unwrap_or(&empty);
@@ -27,10 +34,17 @@ pub(crate) fn encode(object: &Value) -> Bytes {
     out.extend_from_slice(b",\"metadata\":{");
     let mut first = true;
     for (key, value) in object.get("metadata").and_then(Value::as_object).unwrap_or(&empty) {
+        if key.as_str() >= MANAGED_FIELDS {
+            let was_apart = managed_fields(&mut out, &mut first, entries.take());
+            if was_apart && key == MANAGED_FIELDS {
+                continue;
+            }
+        }
         if key != "resourceVersion" {
             field(&mut out, &mut first, key, value);
         }
     }
+    managed_fields(&mut out, &mut first, entries);
     out.push(b'}');
     let mut first = false;
     for (key, value) in object {
@@ -43,12 +57,24 @@ pub(crate) fn encode(object: &Value) -> Bytes {
 }
 
 fn field(out: &mut Vec<u8>, first: &mut bool, key: &str, value: &Value) {
+    begin_field(out, first, key);
+    write(out, value);
+}
+
+/// Writes managed fields from their JSON; returns whether there were any.
+fn managed_fields(out: &mut Vec<u8>, first: &mut bool, entries: Option<&str>) -> bool {
+    let Some(entries) = entries else { return false };
+    begin_field(out, first, MANAGED_FIELDS);
+    out.extend_from_slice(entries.as_bytes());
+    true
+}
+
+fn begin_field(out: &mut Vec<u8>, first: &mut bool, key: &str) {
     if !std::mem::take(first) {
         out.push(b',');
     }
     write(out, key);
     out.push(b':');
-    write(out, value);
 }
 
 fn write(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
@@ -113,24 +139,57 @@ pub(crate) fn decode(stored: &[u8], revision: i64) -> Result<Value, serde_json::
     Ok(object)
 }
 
-/// Parses a stored object without its managed fields, which are about half of it.
-pub(crate) fn decode_unmanaged(stored: &[u8], revision: i64) -> Result<Value, serde_json::Error> {
-    #[derive(Deserialize)]
-    struct Managed<'a> {
-        #[serde(borrow, rename = "managedFields")]
-        entries: &'a RawValue,
+/// Parses a stored object without its managed fields, which are about half of it, and returns their JSON.
+pub(crate) fn decode_unmanaged(
+    stored: &[u8],
+    revision: i64,
+) -> Result<(Value, Option<&str>), serde_json::Error> {
+    let mut entries = None;
+    let seed = Except { path: &["metadata", MANAGED_FIELDS], found: &mut entries };
+    let text = str::from_utf8(stored).map_err(serde::de::Error::custom)?;
+    let mut object = seed.deserialize(&mut serde_json::Deserializer::from_str(text))?;
+    set_revision(&mut object, revision);
+    Ok((object, entries.map(RawValue::get)))
+}
+
+/// Parser of an object that leaves the value at a path as text.
+struct Except<'a, 'de> {
+    path: &'static [&'static str],
+    found: &'a mut Option<&'de RawValue>,
+}
+
+impl<'de> DeserializeSeed<'de> for Except<'_, 'de> {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_map(self)
     }
-    if !stored.starts_with(b"{\"kind\":") {
-        return decode(stored, revision);
+}
+
+impl<'de> Visitor<'de> for Except<'_, 'de> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object")
     }
-    let metadata = &stored[metadata_at(stored) - 1..];
-    let Ok(managed) = Managed::deserialize(&mut serde_json::Deserializer::from_slice(metadata))
-    else {
-        return decode(stored, revision);
-    };
-    let entries = managed.entries.get();
-    let start = entries.as_ptr().addr() - stored.as_ptr().addr();
-    decode(&[&stored[..start], b"null", &stored[start + entries.len()..]].concat(), revision)
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
+        let mut object = serde_json::Map::new();
+        while let Some(key) = fields.next_key::<String>()? {
+            let value = match self.path {
+                [last] if *last == key => {
+                    *self.found = fields.next_value()?;
+                    continue;
+                }
+                [next, path @ ..] if *next == key => {
+                    fields.next_value_seed(Except { path, found: self.found })?
+                }
+                _ => fields.next_value()?,
+            };
+            object.insert(key, value);
+        }
+        Ok(object.into())
+    }
 }
 
 /// Sets `metadata.resourceVersion`.
@@ -207,11 +266,12 @@ mod tests {
         let lookalike = json!({"managedFields": "kept"});
         let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": lookalike,
             "metadata": {"labels": lookalike, "name": "a", "resourceVersion": "7"}});
-        assert_eq!(decode_unmanaged(&encode(&object), 7).expect("JSON"), object);
+        assert_eq!(decode_unmanaged(&encode(&object), 7).expect("JSON"), (object.clone(), None));
+        let entries = Some(r#"[{"manager":"]"}]"#);
+        let stored = encode_managed(&object, entries);
+        assert_eq!(decode_unmanaged(&stored, 7).expect("JSON"), (object.clone(), entries));
         object["metadata"]["managedFields"] = json!([{"manager": "]"}]);
-        let decoded = decode_unmanaged(&encode(&object), 7).expect("JSON");
-        object["metadata"]["managedFields"] = Value::Null;
-        assert_eq!(decoded, object);
+        assert_eq!([encode(&object), encode_managed(&object, entries)], [stored.clone(), stored]);
     }
 
     #[test]

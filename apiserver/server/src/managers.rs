@@ -1,14 +1,55 @@
 //! Field managers: tracks in `metadata.managedFields` which client owns which field.
+//!
+//! The managed fields are about half of an object, and only extensions read them: admission webhooks and policies, and
+//! conversions. A write that none of these sees keeps them *apart* from its object, as JSON text.
 
+use api::patch::Update;
 use serde_json::Value;
 
+use crate::admission;
 use crate::conversion::Versions;
 use crate::fields;
 use crate::kind::Kind;
 use crate::request_info::Subresource;
+use crate::rest::Call;
 use crate::strategy::Ctx;
 
 const PATH: &str = "/metadata/managedFields";
+
+/// Whether a write may keep its managed fields apart, unless the client has sent some.
+pub(crate) fn may_be_apart(call: &Call, dry_run: bool) -> bool {
+    !dry_run && call.kind.converter.is_none() && !admission::has_extensions(call)
+}
+
+/// Whether an object has managed fields.
+pub(crate) fn has_managed_fields(object: &Value) -> bool {
+    fields::has(object, PATH)
+}
+
+/// Puts managed fields that were apart into their object.
+pub(crate) fn attach(object: &mut Value, entries: Option<&str>) {
+    if let Some(entries) = entries.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
+        fields::set(object, PATH, entries);
+    }
+}
+
+/// The managed fields of a new object, to be kept apart.
+pub(crate) fn of_created(ctx: &Ctx<'_>, new: &Value, manager: &str) -> Option<String> {
+    let versions = Versions::new(ctx.kind);
+    with_update(&versions, ctx.kind, ctx.subresource, manager, |update| update.of_created(new))
+}
+
+/// The managed fields of a changed object, to be kept apart. Those in the object are ignored and removed.
+pub(crate) fn of_changed(
+    ctx: &Ctx<'_>,
+    (old, entries): (&Value, Option<&str>),
+    new: &mut Value,
+    manager: &str,
+) -> Option<String> {
+    fields::remove(new, PATH);
+    let (old, versions) = ((old, entries?), Versions::new(ctx.kind));
+    with_update(&versions, ctx.kind, ctx.subresource, manager, |update| update.of_changed(old, new))
+}
 
 /// Assigns the fields that a create, update or patch has changed to its manager.
 pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
@@ -18,7 +59,8 @@ pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value,
             let sent = &*new;
             let recorded = Versions::run(ctx.kind, |versions| {
                 let mut new = sent.clone();
-                record_with(versions, ctx.kind, ctx.subresource, old, &mut new, manager);
+                let record = |update: Update<'_>| update.record(old, &mut new);
+                with_update(versions, ctx.kind, ctx.subresource, manager, record);
                 new
             })
             .await;
@@ -66,18 +108,17 @@ pub(crate) fn record(
     new: &mut Value,
     manager: &str,
 ) {
-    record_with(&Versions::new(kind), kind, subresource, old, new, manager);
+    with_update(&Versions::new(kind), kind, subresource, manager, |update| update.record(old, new));
 }
 
-fn record_with(
+fn with_update<T>(
     versions: &Versions<'_>,
     kind: &Kind,
     subresource: &Subresource,
-    old: Option<&Value>,
-    new: &mut Value,
     manager: &str,
-) {
-    let wrote = api::patch::Update {
+    record: impl FnOnce(Update<'_>) -> T,
+) -> T {
+    record(Update {
         manager,
         subresource: subresource.as_str(),
         time: &api::meta::now_rfc3339(),
@@ -85,8 +126,7 @@ fn record_with(
         api_version: &kind.resource.api_version(),
         reset_fields: kind.reset_fields(subresource),
         convert: versions,
-    };
-    wrote.record(old, new);
+    })
 }
 
 /// Keeps the times of unchanged entries after a server-side apply.

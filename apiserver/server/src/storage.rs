@@ -171,6 +171,11 @@ pub trait Storage: Send + Sync + 'static {
     async fn barrier(&self) -> Result<i64, Error>;
     /// Latest revision that reads of this replica see.
     fn revision(&self) -> i64;
+    /// A number that changes when a key with this prefix changes on this replica; `None` if the storage
+    /// can't tell. For a few prefixes only: each is watched from its first call on.
+    fn last_change(&self, _prefix: &Bytes) -> Option<i64> {
+        None
+    }
     /// Reads a key from this replica, which may lag behind the leader.
     async fn get_local(&self, key: &Bytes) -> Result<Got, Error>;
     /// Reads a key linearizably.

@@ -10,6 +10,8 @@ mod front_proxy;
 pub(crate) mod https;
 mod inflight;
 mod lagging;
+mod lookups;
+mod managed_fields;
 mod policies;
 mod races;
 mod selectors;

@@ -25,7 +25,7 @@ mod yaml;
 #[cfg(test)]
 mod limits;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use serde_json::Value;
 

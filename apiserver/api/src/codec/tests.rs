@@ -12,14 +12,14 @@ static RECORDED: &[u8] = include_bytes!("testdata/encodings.jsonl.gz");
 const RAW: [&str; 5] =
     ["v1 List ", "ConversionReview", "ControllerRevision", "DeviceClass", "ResourceClaim"];
 
-struct Recorded {
-    name: String,
-    ty: Ty<'static>,
-    json: Value,
+pub(crate) struct Recorded {
+    pub(crate) name: String,
+    pub(crate) ty: Ty<'static>,
+    pub(crate) json: Value,
     protobuf: Vec<u8>,
 }
 
-fn recorded() -> Vec<Recorded> {
+pub(crate) fn recorded() -> Vec<Recorded> {
     let text = crate::facts::inflate(RECORDED);
     let lines = text.lines().map(|line| {
         let row: Value = serde_json::from_str(line).expect("a recorded line");

@@ -7,9 +7,8 @@ use serde_json::Value;
 use super::{
     error::{Conflict, Error},
     field_path::Set,
-    managed_fields::{
-        ManagedFields, Manager, Operation, Owned, object_reference, without_managed_fields,
-    },
+    managed_fields::{ManagedFields, object_reference, without_managed_fields},
+    manager::{Manager, Operation, Owned},
     ownership::{Changes, WriteVersion, conflicts, remove_changed, without_metadata},
     reset_fields::ResetFields,
     typed::{Shape, compare, equal, field_set, merge, remove, validate, with_named_fields},

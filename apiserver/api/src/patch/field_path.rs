@@ -7,6 +7,7 @@
 use std::cmp::Ordering;
 use std::{fmt, mem};
 
+use serde::{Serialize, Serializer, ser::SerializeMap};
 use serde_json::{Map, Value};
 
 use crate::go_text::quoted;
@@ -196,23 +197,6 @@ impl Set {
         }
     }
 
-    /// Encodes the set as `FieldsV1`.
-    pub(crate) fn to_value(&self) -> Value {
-        Value::Object(self.to_map())
-    }
-
-    fn to_map(&self) -> Map<String, Value> {
-        let mut map = Map::new();
-        for (element, node) in &self.0 {
-            let mut children = node.children.to_map();
-            if node.is_member && !children.is_empty() {
-                children.insert(".".to_owned(), Value::Object(Map::new()));
-            }
-            map.insert(element.encode(), Value::Object(children));
-        }
-        map
-    }
-
     /// Decodes a set from `FieldsV1`; `None` if it is malformed.
     pub(crate) fn from_value(value: &Value) -> Option<Set> {
         let fields = value.as_object()?;
@@ -226,14 +210,47 @@ impl Set {
     }
 }
 
+/// Encodes a set as `FieldsV1`, with its keys in the order of a [`Value`].
+impl Serialize for Set {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.serialize_as(false, serializer)
+    }
+}
+
+impl Serialize for Node {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.children.serialize_as(self.is_member && !self.children.is_empty(), serializer)
+    }
+}
+
+impl Set {
+    fn serialize_as<S: Serializer>(
+        &self,
+        is_member: bool,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut nodes: Vec<_> =
+            self.nodes().map(|(element, node)| (element.encode(), node)).collect();
+        nodes.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let mut map = serializer.serialize_map(Some(nodes.len() + usize::from(is_member)))?;
+        if is_member {
+            map.serialize_entry(".", &Map::new())?;
+        }
+        nodes.iter().try_for_each(|(key, node)| map.serialize_entry(key, node))?;
+        map.end()
+    }
+}
+
 impl Element {
-    fn encode(&self) -> String {
+    /// The key of the element in `FieldsV1`.
+    pub(super) fn encode(&self) -> String {
         match self {
             Self::Field(name) => ["f:", name].concat(),
             Self::Key(keys) => {
-                let map: Map<String, Value> =
-                    keys.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect();
-                ["k:", &serde_json::to_string(&map).unwrap_or_default()].concat()
+                let mut text = b"k:".to_vec();
+                let fields = keys.iter().map(|(key, value)| (key, &value.0));
+                let written = serde_json::Serializer::new(&mut text).collect_map(fields);
+                written.ok().and_then(|()| String::from_utf8(text).ok()).unwrap_or_default()
             }
             Self::Value(value) => format!("v:{}", value.0),
             Self::Index(at) => format!("i:{at}"),
@@ -351,7 +368,7 @@ mod tests {
         let value = json!({"f:spec": {"f:containers": container,
             "f:tags": {"v:1": {}, "v:\"a\"": {}}}, "f:data": {".": {}, "f:k": {}}});
         let set = Set::from_value(&value).expect("a set");
-        assert_eq!(set.to_value(), value);
+        assert_eq!(json!(set), value);
         let paths: Vec<String> = set.paths().iter().map(Path::to_string).collect();
         assert_eq!(
             paths,
@@ -371,8 +388,8 @@ mod tests {
     fn sets_subtract_single_paths_or_branches() {
         let all = Set::from_value(&json!({"f:a": {".": {}, "f:b": {}}, "f:c": {}})).expect("a set");
         let a = Set::from_value(&json!({"f:a": {}})).expect("a set");
-        assert_eq!(all.clone().difference(&a).to_value(), json!({"f:a": {"f:b": {}}, "f:c": {}}));
-        assert_eq!(all.clone().without_branches(&a).to_value(), json!({"f:c": {}}));
-        assert_eq!(all.intersection(&a).to_value(), json!({"f:a": {}}));
+        assert_eq!(json!(all.clone().difference(&a)), json!({"f:a": {"f:b": {}}, "f:c": {}}));
+        assert_eq!(json!(all.clone().without_branches(&a)), json!({"f:c": {}}));
+        assert_eq!(json!(all.intersection(&a)), json!({"f:a": {}}));
     }
 }

@@ -4,73 +4,22 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::field_path::Set;
-use crate::{
-    fields,
-    go_text::{group_version_kind, quoted},
+use super::{
+    entry::{Entry, TextEntry},
+    field_path::Set,
+    manager::{Manager, Operation, Owned},
 };
+use crate::{fields, go_text::group_version_kind};
 
 /// Entries of updates. Above this limit, the oldest ones are combined.
-const MAX_UPDATES: usize = 10;
+pub(super) const MAX_UPDATES: usize = 10;
 
 /// Manager of the entry that combines the oldest updates.
 const OLDEST_UPDATES: &str = "ancient-changes";
 
-/// A field manager. Managers are sorted like upstream's identifiers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Manager {
-    pub(super) name: String,
-    pub(super) operation: Operation,
-    /// Version of an update; empty for server-side apply, which has one entry for all versions.
-    pub(super) api_version: String,
-    /// Subresource of the request; empty for the object itself.
-    pub(super) subresource: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Operation {
-    /// Server-side apply.
-    Apply,
-    /// Any other write.
-    Update,
-}
-
-/// The fields that a manager owns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Owned {
-    pub(super) set: Set,
-    /// Version whose field names `set` has.
-    pub(super) api_version: String,
-    /// Time of the manager's last change.
-    pub(super) time: Option<String>,
-}
-
 /// The managers of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ManagedFields(pub(super) BTreeMap<Manager, Owned>);
-
-impl Operation {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Apply => "Apply",
-            Self::Update => "Update",
-        }
-    }
-}
-
-impl Manager {
-    /// Description in conflicts.
-    pub(super) fn describe(&self) -> String {
-        let mut text = quoted(&self.name);
-        if !self.subresource.is_empty() {
-            text.push_str(&format!(" with subresource {}", quoted(&self.subresource)));
-        }
-        if self.operation == Operation::Update {
-            text.push_str(&format!(" using {}", self.api_version));
-        }
-        text
-    }
-}
 
 impl ManagedFields {
     /// Decodes the managed fields of an object; `None` if they are invalid.
@@ -81,7 +30,7 @@ impl ManagedFields {
         }
     }
 
-    fn decode(entries: &[Value]) -> Option<ManagedFields> {
+    pub(super) fn decode(entries: &[Value]) -> Option<ManagedFields> {
         let mut out = BTreeMap::new();
         for entry in entries {
             let text = |key: &str| fields::text(entry, key);
@@ -127,13 +76,24 @@ impl ManagedFields {
     }
 
     fn encode(&self) -> Vec<Value> {
-        let mut rows: Vec<(&Manager, &Owned)> = self.0.iter().collect();
-        rows.sort_by_key(|(manager, owned)| {
-            let time = owned.time.clone().unwrap_or_default();
-            let name = (&manager.name, &owned.api_version, &manager.subresource);
-            (manager.operation, time, name)
-        });
-        rows.into_iter().map(|(manager, owned)| entry(manager, owned)).collect()
+        let entries = self.0.iter().map(|(manager, owned)| Entry::new(manager, owned, &owned.set));
+        let mut entries: Vec<_> = entries.collect();
+        entries.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        entries.iter().filter_map(|entry| serde_json::to_value(entry).ok()).collect()
+    }
+
+    /// Encodes the managed fields as JSON, together with other entries; `None` if there are none.
+    pub(super) fn to_text(&self, others: Vec<TextEntry<'_>>) -> Option<String> {
+        let sets = self.0.values().map(|owned| serde_json::value::to_raw_value(&owned.set));
+        let sets: Vec<_> = sets.collect::<Result<_, _>>().ok()?;
+        let own = self
+            .0
+            .iter()
+            .zip(&sets)
+            .map(|((manager, owned), set)| Entry::new(manager, owned, &**set));
+        let mut entries: Vec<TextEntry<'_>> = own.chain(others).collect();
+        entries.sort_by(|one, other| one.rank().cmp(&other.rank()));
+        serde_json::to_string(&entries).ok().filter(|_| !entries.is_empty())
     }
 
     /// Removes managers that own no fields.
@@ -143,6 +103,9 @@ impl ManagedFields {
 
     /// Combines the oldest updates of a version in one entry if there are more than [`MAX_UPDATES`].
     pub(super) fn limit_updates(&mut self) {
+        if self.0.len() <= MAX_UPDATES {
+            return;
+        }
         let mut updates: Vec<(String, Manager)> = self
             .0
             .iter()
@@ -179,22 +142,6 @@ impl ManagedFields {
             count -= 1;
         }
     }
-}
-
-fn entry(manager: &Manager, owned: &Owned) -> Value {
-    let mut map = Map::new();
-    map.insert("manager".to_owned(), manager.name.as_str().into());
-    map.insert("operation".to_owned(), manager.operation.name().into());
-    map.insert("apiVersion".to_owned(), owned.api_version.as_str().into());
-    if let Some(time) = &owned.time {
-        map.insert("time".to_owned(), time.as_str().into());
-    }
-    map.insert("fieldsType".to_owned(), "FieldsV1".into());
-    map.insert("fieldsV1".to_owned(), owned.set.to_value());
-    if !manager.subresource.is_empty() {
-        map.insert("subresource".to_owned(), manager.subresource.as_str().into());
-    }
-    Value::Object(map)
 }
 
 /// Copies the fields of an object without its managed fields, which are about half of it.
@@ -245,7 +192,7 @@ mod tests {
         assert_eq!(managed.0.len(), 10);
         let combined = &managed.0[&manager(OLDEST_UPDATES)];
         let set = json!({"f:data": {"f:k0": {}, "f:k1": {}, "f:k2": {}}});
-        assert_eq!(combined.set.to_value(), set);
+        assert_eq!(json!(combined.set), set);
         assert_eq!(combined.time.as_deref(), Some("2026-01-01T00:00:02Z"));
     }
 

@@ -61,15 +61,19 @@
 //! * Ownership is tracked from an object's creation. For objects without managed fields it begins with the first apply,
 //!   and everything that was there before belongs to the manager `before-first-apply`.
 //! * At most ten entries of writes other than applies are kept. The oldest ones are combined.
+//! * An invalid entry that a mutating webhook has stored stays until a write concerns it.
 //! * The result isn't in canonical form and has no defaults: that is up to the caller.
 
 mod apply;
 mod configuration;
 mod convertible;
+mod created;
+mod entry;
 mod error;
 mod field_path;
 pub mod json;
 mod managed_fields;
+mod manager;
 pub mod merge;
 mod ownership;
 mod reset_fields;

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::{
     error::Conflict,
     field_path::Set,
-    managed_fields::{ManagedFields, Manager, Owned},
+    managed_fields::ManagedFields,
+    manager::{Manager, Owned},
     reset_fields::ResetFields,
     typed::{Comparison, Shape},
     version_converter::VersionConverter,
@@ -15,7 +16,7 @@ use super::{
 use crate::facts::Ty;
 
 /// Metadata without owners: every object has it, or the server sets it.
-const WITHOUT_OWNER: [&[&str]; 11] = [
+pub(super) const WITHOUT_OWNER: [&[&str]; 11] = [
     &["apiVersion"],
     &["kind"],
     &["metadata"],

@@ -29,27 +29,31 @@ pub enum ResetFields {
 }
 
 impl ResetFields {
+    /// The paths of the fields; `None` if they depend on the object.
+    pub(super) fn paths(self) -> Option<&'static [&'static [&'static str]]> {
+        match self {
+            Self::None => Some(&[]),
+            Self::Status => Some(&[&["status"]]),
+            Self::Spec => Some(&[&["spec"]]),
+            Self::SpecAndLabels => Some(&[&["spec"], &["metadata", "labels"]]),
+            Self::AllButStatus => None,
+            Self::SpecAndStatus => Some(&[&["spec"], &["status"]]),
+            Self::Paths(paths) => Some(paths),
+        }
+    }
+
     /// Removes reset fields from a set.
     pub(super) fn remove_from(self, set: Set) -> Set {
+        if set.is_empty() {
+            return set;
+        }
         let mut reset = Set::default();
-        match self {
-            Self::None => return set,
-            Self::Status => reset.insert_fields(&["status"]),
-            Self::Spec => reset.insert_fields(&["spec"]),
-            Self::Paths(paths) => paths.iter().for_each(|path| reset.insert_fields(path)),
-            Self::SpecAndStatus => {
-                reset.insert_fields(&["spec"]);
-                reset.insert_fields(&["status"]);
-            }
-            Self::SpecAndLabels => {
-                reset.insert_fields(&["spec"]);
-                reset.insert_fields(&["metadata", "labels"]);
-            }
-            Self::AllButStatus => {
-                for (element, _) in set.nodes() {
-                    if !matches!(element, Element::Field(name) if name == "status") {
-                        reset.insert(std::slice::from_ref(element));
-                    }
+        if let Some(paths) = self.paths() {
+            paths.iter().for_each(|path| reset.insert_fields(path));
+        } else {
+            for (element, _) in set.nodes() {
+                if !matches!(element, Element::Field(name) if name == "status") {
+                    reset.insert(std::slice::from_ref(element));
                 }
             }
         }

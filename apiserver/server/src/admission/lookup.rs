@@ -2,6 +2,7 @@
 
 use api::status::Status;
 use bytes::Bytes;
+use quick_cache::sync::Cache;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -9,33 +10,96 @@ use crate::document;
 use crate::rest::Call;
 use crate::storage::{Item, Range, keys};
 
-/// Number of parsed objects that are kept.
+/// Number of parsed objects that are kept, and of results of lookups.
 const CACHED_OBJECTS: usize = 256;
-/// Size of the largest stored object that is kept.
+/// Size of the largest stored object or result that is kept.
 const MAX_CACHED_BYTES: usize = 8 << 10;
+/// Resources that every new Pod needs, and that seldom change.
+const STABLE: [(&str, &str); 5] = [
+    ("", "namespaces"),
+    ("", "serviceaccounts"),
+    ("", "limitranges"),
+    ("", "resourcequotas"),
+    ("scheduling.k8s.io", "priorityclasses"),
+];
 
-/// Parsed objects by key and revision: every Pod needs the same Namespace, ServiceAccount and PriorityClasses.
-pub(crate) struct LookupCache(quick_cache::sync::Cache<(Bytes, i64), Arc<Value>>);
+/// A stored object.
+#[derive(Clone)]
+pub(super) struct Found {
+    pub key: Bytes,
+    pub revision: i64,
+    pub lease: i64,
+    pub object: Arc<Value>,
+}
+
+/// Arguments of a lookup of a [stable](STABLE) resource, with the [last change](crate::storage::Storage::last_change)
+/// of that resource before it.
+#[derive(PartialEq, Eq, Hash, Clone)]
+struct LookupKey {
+    resource: usize,
+    last_change: i64,
+    namespace: String,
+    name: Option<String>,
+}
+
+pub(crate) struct LookupCache {
+    /// Parsed objects by key and revision.
+    objects: Cache<(Bytes, i64), Arc<Value>>,
+    results: Cache<LookupKey, Arc<[Found]>>,
+    /// Key prefixes of the stable resources.
+    prefixes: [Bytes; STABLE.len()],
+}
 
 impl Default for LookupCache {
     fn default() -> Self {
-        Self(quick_cache::sync::Cache::new(CACHED_OBJECTS))
+        let prefixes =
+            STABLE.map(|(group, plural)| keys::prefix(&keys::folder(group, plural), None));
+        Self { objects: Cache::new(CACHED_OBJECTS), results: Cache::new(CACHED_OBJECTS), prefixes }
     }
 }
 
 impl LookupCache {
-    fn decode(&self, item: &Item) -> Result<Arc<Value>, Status> {
-        let key = (Bytes::copy_from_slice(&item.key), item.revision);
-        if let Some(object) = self.0.get(&key) {
-            return Ok(object);
+    fn decode(&self, item: &Item) -> Result<Found, Status> {
+        let Item { revision, lease, .. } = *item;
+        let id = (Bytes::copy_from_slice(&item.key), revision);
+        if let Some(object) = self.objects.get(&id) {
+            return Ok(Found { key: id.0, revision, lease, object });
         }
-        let object = document::decode(&item.value, item.revision);
+        let object = document::decode(&item.value, revision);
         let object = Arc::new(object.map_err(|error| Status::internal(&error.to_string()))?);
         if item.value.len() <= MAX_CACHED_BYTES {
-            self.0.insert(key, object.clone());
+            self.objects.insert(id.clone(), object.clone());
         }
-        Ok(object)
+        Ok(Found { key: id.0, revision, lease, object })
     }
+
+    /// Decodes the result of a lookup, and keeps it for the same lookup.
+    fn decode_result(
+        &self,
+        cacheable: Option<LookupKey>,
+        items: &[Item],
+    ) -> Result<Arc<[Found]>, Status> {
+        let found: Arc<[Found]> =
+            items.iter().map(|item| self.decode(item)).collect::<Result<_, _>>()?;
+        let bytes: usize = items.iter().map(|item| item.value.len()).sum();
+        if let Some(cacheable) = cacheable.filter(|_| bytes <= MAX_CACHED_BYTES) {
+            self.results.insert(cacheable, found.clone());
+        }
+        Ok(found)
+    }
+}
+
+/// `None` unless the result can be cached.
+fn lookup_key(
+    call: &Call,
+    resource: (&str, &str),
+    namespace: &str,
+    name: Option<&str>,
+) -> Option<LookupKey> {
+    let resource = STABLE.iter().position(|stable| *stable == resource)?;
+    let last_change = call.server.storage.last_change(&call.server.lookups.prefixes[resource])?;
+    let (namespace, name) = (namespace.to_owned(), name.map(str::to_owned));
+    Some(LookupKey { resource, last_change, namespace, name })
 }
 
 /// Reads an object by name: from this replica at first, linearizably if it is missing there.
@@ -46,9 +110,22 @@ pub(super) async fn object(
     namespace: &str,
     name: &str,
 ) -> Result<Option<Arc<Value>>, Status> {
+    let cache = &call.server.lookups;
+    let cacheable = lookup_key(call, (group, plural), namespace, Some(name));
+    if let Some([found]) = cacheable.as_ref().and_then(|key| cache.results.get(key)).as_deref() {
+        call.footprint.record(&found.key, found.revision);
+        return Ok(Some(found.object.clone()));
+    }
     let key = keys::object(&keys::folder(group, plural), namespace, name);
-    let item = call.read(&key, false).await?;
-    item.map(|item| call.server.lookups.decode(&item)).transpose()
+    let Some(item) = call.read(&key, false).await? else { return Ok(None) };
+    Ok(cache.decode_result(cacheable, &[item])?.first().map(|found| found.object.clone()))
+}
+
+/// Reads a Node from this replica only, for plugins that can do without it.
+pub(super) async fn known_node(call: &Call, name: &str) -> Result<Option<Arc<Value>>, Status> {
+    let key = keys::object(&keys::folder("", "nodes"), "", name);
+    let item = call.server.storage.get_local(&key).await?.item;
+    item.map(|item| Ok(call.server.lookups.decode(&item)?.object)).transpose()
 }
 
 /// Lists a resource in one namespace, or in all if `namespace` is empty.
@@ -58,11 +135,25 @@ pub(super) async fn all(
     plural: &str,
     namespace: &str,
 ) -> Result<Vec<Arc<Value>>, Status> {
+    let found = all_stored(call, group, plural, namespace).await?;
+    Ok(found.iter().map(|found| found.object.clone()).collect())
+}
+
+/// [`all`] with keys and revisions.
+pub(super) async fn all_stored(
+    call: &Call,
+    group: &str,
+    plural: &str,
+    namespace: &str,
+) -> Result<Arc<[Found]>, Status> {
+    let cache = &call.server.lookups;
+    let cacheable = lookup_key(call, (group, plural), namespace, None);
+    if let Some(found) = cacheable.as_ref().and_then(|key| cache.results.get(key)) {
+        return Ok(found);
+    }
     let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
-    let end = keys::prefix_end(&start);
-    let range = Range { start, end, ..Range::default() };
-    let page = call.server.storage.range(range).await?;
-    page.items.iter().map(|item| call.server.lookups.decode(item)).collect()
+    let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
+    cache.decode_result(cacheable, &call.server.storage.range(range).await?.items)
 }
 
 /// Checks that a name can be that of an object, in the words of upstream's client.

@@ -64,6 +64,11 @@ impl Matcher {
         Ok(matcher)
     }
 
+    /// Whether a rule names a resource of any group; otherwise no write to it matches.
+    pub(super) fn names(&self, resource: &str, subresource: &str) -> bool {
+        self.rules.iter().any(|rule| rule.matches_resource(resource, subresource))
+    }
+
     /// Returns the kind as which the write is seen, which may be another version of the written one; `None` if the
     /// write does not match.
     pub(crate) async fn matches(
@@ -72,7 +77,7 @@ impl Matcher {
         object: Option<&Value>,
     ) -> Result<Option<Arc<Kind>>, Status> {
         let kind = &review.call.kind;
-        if kind.resource.group == EXEMPT_GROUP {
+        if kind.resource.group == EXEMPT_GROUP || review.call.has_extensions.get() == Some(&false) {
             return Ok(None);
         }
         let Some(seen) = self.matching_kind(review, object) else { return Ok(None) };

@@ -151,6 +151,22 @@ pub fn is_admission_plugin(name: &str) -> bool {
     PLUGINS.iter().any(|(known, _)| *known == name)
 }
 
+/// Whether a webhook or policy may review a write. If none does, neither will one that is added during the request.
+pub(crate) fn has_extensions(call: &Call) -> bool {
+    let (webhooks, policies) = (&call.server.webhooks, &call.server.policies);
+    let names = |matcher: &matching::Matcher| {
+        matcher.names(call.kind.resource.plural, call.info.subresource.as_str())
+    };
+    *call.has_extensions.get_or_init(|| {
+        [&webhooks.mutating, &webhooks.validating]
+            .iter()
+            .any(|all| all.load().iter().any(|webhook| names(&webhook.matcher)))
+            || [&policies.mutating, &policies.validating]
+                .iter()
+                .any(|all| all.load().iter().any(|(policy, _)| names(&policy.matcher)))
+    })
+}
+
 /// Enabled plugins that review a write.
 fn plugins<'r>(review: &'r Review<'_>) -> impl Iterator<Item = &'static dyn Plugin> + 'r {
     let disabled = &review.call.server.config.disabled_admission_plugins;

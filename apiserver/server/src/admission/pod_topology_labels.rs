@@ -24,7 +24,7 @@ impl Plugin for PodTopologyLabels {
         if node.is_empty() {
             return Ok(());
         }
-        if let Some(node) = lookup::object(review.call, "", "nodes", "", node).await? {
+        if let Some(node) = lookup::known_node(review.call, node).await? {
             copy(pod, &node);
         }
         Ok(())

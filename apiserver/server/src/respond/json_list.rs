@@ -68,7 +68,7 @@ fn is_stored_as_served(kind: &Kind, stored: &[u8]) -> bool {
 
 /// Appends the row of such an object, with its metadata copied as text.
 fn append_row(out: &mut BytesMut, kind: &Kind, stored: &[u8], revision: i64) -> io::Result<()> {
-    let object = document::decode_unmanaged(stored, revision)?;
+    let (object, _) = document::decode_unmanaged(stored, revision)?;
     serde_json::to_writer(
         out.writer(),
         &api::table::row_of(&kind.resource, &object, jiff::Timestamp::now()),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::{HeaderMap, header};
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use stdx::serve::Body;
 
 use super::footprint::Footprint;
@@ -35,6 +35,8 @@ pub(crate) struct Call {
     pub warnings: Mutex<Vec<String>>,
     /// JSON pointers of the fields that the client sent as empty lists.
     pub empty_lists: Mutex<Vec<String>>,
+    /// Result of [`has_extensions`](crate::admission::has_extensions), once a verb has asked.
+    pub has_extensions: OnceLock<bool>,
     /// Shared with derived requests.
     pub footprint: Arc<Footprint>,
 }
@@ -88,6 +90,31 @@ impl Answer {
 }
 
 impl Call {
+    pub(crate) fn new(
+        server: Arc<Server>,
+        info: RequestInfo,
+        kind: Arc<Kind>,
+        user: UserInfo,
+        headers: HeaderMap,
+        body: Bytes,
+        form: Form,
+    ) -> Self {
+        let (warnings, empty_lists, has_extensions, footprint) = Default::default();
+        Self {
+            server,
+            info,
+            kind,
+            user,
+            headers,
+            body,
+            form,
+            warnings,
+            empty_lists,
+            has_extensions,
+            footprint,
+        }
+    }
+
     /// Context for strategies.
     pub(crate) fn ctx(&self, dry_run: bool) -> Ctx<'_> {
         Ctx {
@@ -102,18 +129,10 @@ impl Call {
 
     /// Derives a request of the same user for another kind or object.
     pub(crate) fn derived(&self, kind: Arc<Kind>, info: RequestInfo) -> Self {
-        Self {
-            server: self.server.clone(),
-            info,
-            kind,
-            user: self.user.clone(),
-            headers: self.headers.clone(),
-            body: self.body.clone(),
-            form: self.form,
-            warnings: Mutex::default(),
-            empty_lists: Mutex::default(),
-            footprint: self.footprint.clone(),
-        }
+        let (server, user, headers) =
+            (self.server.clone(), self.user.clone(), self.headers.clone());
+        let call = Self::new(server, info, kind, user, headers, self.body.clone(), self.form);
+        Self { footprint: self.footprint.clone(), ..call }
     }
 
     /// Adds a `Warning` header to the response.
@@ -160,6 +179,16 @@ impl Call {
             }
             _ => Ok(object),
         }
+    }
+
+    /// Decodes a stored object of a kind without other versions, with its managed fields [apart](crate::managers).
+    pub(crate) fn decode_unmanaged<'i>(
+        &self,
+        item: &'i Item,
+    ) -> Result<(Value, Option<&'i str>), Status> {
+        debug_assert!(self.kind.converter.is_none(), "conversion needs the managed fields");
+        let decoded = document::decode_unmanaged(&item.value, item.revision);
+        decoded.map_err(|error| Status::internal(&error.to_string()))
     }
 
     /// Decodes an object if there is one.

@@ -30,6 +30,8 @@ pub(crate) struct Write<'a> {
     pub key: Bytes,
     /// New object; `None` deletes it.
     pub new: Option<&'a mut Value>,
+    /// Managed fields of the new object, if they are [apart](crate::managers) from it.
+    pub entries: Option<&'a str>,
     /// Stored object; `None` creates it.
     pub old: Option<&'a Value>,
     /// Expected revision; 0 if the object does not exist.
@@ -45,7 +47,7 @@ pub(crate) async fn commit(
     ctx: &Ctx<'_>,
     write: Write<'_>,
 ) -> Result<Committed, Status> {
-    let Write { key, mut new, old, revision, lease, with } = write;
+    let Write { key, mut new, entries, old, revision, lease, with } = write;
     let mut txn = Txn::default();
     txn.compares.push(Compare::Revision(key.clone(), revision));
     let guards = ctx.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard);
@@ -64,7 +66,7 @@ pub(crate) async fn commit(
     let change = Change { new: new.as_deref_mut(), old, txn: &mut txn };
     ctx.kind.strategy.effects(ctx, change).await?;
     let value = match new {
-        Some(object) => Some(encode(ctx, object).await?),
+        Some(object) => Some(encode(ctx, object, entries).await?),
         None => None,
     };
     match &value {
@@ -110,7 +112,7 @@ pub(crate) async fn commit(
 
 /// Stored bytes of an object, in the version that its kind is stored in. If that is another one, the object becomes what
 /// a read returns.
-async fn encode(ctx: &Ctx<'_>, object: &mut Value) -> Result<Bytes, Status> {
+async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Result<Bytes, Status> {
     if let Some(converter) = &ctx.kind.converter
         && let Some(stored) = converter.to_storage(ctx.kind, object).await?
     {
@@ -118,7 +120,7 @@ async fn encode(ctx: &Ctx<'_>, object: &mut Value) -> Result<Bytes, Status> {
         *object = conversion::object_to(ctx.kind, stored).await?;
         return Ok(bytes);
     }
-    Ok(document::encode(object))
+    Ok(document::encode_managed(object, entries))
 }
 
 /// Store lease of an object: kinds with a TTL get one at creation and keep it.

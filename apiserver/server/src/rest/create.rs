@@ -43,20 +43,26 @@ pub(crate) async fn run(
     let ctx = call.ctx(options.dry_run);
     let manager =
         (!matches!(source, Source::Applied(_))).then(|| options.manager_or(call.user_agent()));
+    let is_repeatable = matches!(source, Source::Body) && !admission::has_extensions(call);
     let mut object = match source {
         Source::Body => decode(call, options)?,
         Source::Replacement(object) | Source::Applied(object) => object,
     };
     let is_generated = before::generate_name(&mut object);
-    admit(call, &ctx, &mut object, manager.as_deref()).await?;
-    // Further attempts are rare, and text is cheaper to keep than a copy of the tree.
-    let admitted = without_managed_fields(&mut object)?;
+    let entries = admit(call, &ctx, &mut object, manager.as_deref()).await?;
+    // Further attempts start from the body again, unless that would call webhooks twice.
+    let admitted = (!is_repeatable).then(|| encode_unmanaged(&mut object)).transpose()?;
     let mut last = None;
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            let again = serde_json::from_slice(&admitted).map_err(internal)?;
+            let again = match &admitted {
+                Some(text) => serde_json::from_slice(text).map_err(internal)?,
+                None => Box::pin(admit_again(call, &ctx, options)).await?,
+            };
             let tried = std::mem::replace(&mut object, again);
-            fields::copy(&mut object, &tried, MANAGED_FIELDS);
+            for path in [MANAGED_FIELDS, "/metadata/creationTimestamp"] {
+                fields::copy(&mut object, &tried, path);
+            }
             if is_generated {
                 fields::remove(&mut object, "/metadata/name");
                 before::generate_name(&mut object);
@@ -67,9 +73,16 @@ pub(crate) async fn run(
         if ctx.dry_run && call.server.storage.get_local(&key).await?.item.is_some() {
             return Err(exists(call, &object, None));
         }
-        let new = Some(&mut object);
-        let write =
-            Write { key: key.clone(), new, old: None, revision: 0, lease: 0, with: charged };
+        let (new, entries) = (Some(&mut object), entries.as_deref());
+        let write = Write {
+            key: key.clone(),
+            new,
+            entries,
+            old: None,
+            revision: 0,
+            lease: 0,
+            with: charged,
+        };
         match commit::commit(call, &ctx, write).await? {
             Committed::Stored { revision, value: Some(value) } => {
                 return Ok(Answer::stored(value, revision).code(201));
@@ -95,7 +108,7 @@ pub(crate) async fn run(
 }
 
 /// Encodes an object without its managed fields, which are about half of it and which no attempt changes.
-fn without_managed_fields(object: &mut Value) -> Result<Vec<u8>, Status> {
+fn encode_unmanaged(object: &mut Value) -> Result<Vec<u8>, Status> {
     let managed = fields::remove(object, MANAGED_FIELDS);
     let mut text = Vec::with_capacity(4096);
     serde_json::to_writer(&mut text, object).map_err(internal)?;
@@ -130,13 +143,14 @@ fn check_revision(object: &Value) -> Result<(), Status> {
     }
 }
 
-/// Sets the server's metadata and runs mutating admission. The client's fields are assigned to `manager`.
+/// Sets the server's metadata and runs mutating admission. The client's fields are assigned to `manager`; returns
+/// the managed fields if they are [apart](managers) from the object.
 async fn admit(
     call: &Call,
     ctx: &Ctx<'_>,
     object: &mut Value,
     manager: Option<&str>,
-) -> Result<(), Status> {
+) -> Result<Option<String>, Status> {
     if call.kind.custom.as_ref().is_some_and(|custom| custom.terminating) {
         let resource = &call.kind.resource;
         let name = fields::text(object, "/metadata/name");
@@ -146,12 +160,28 @@ async fn admit(
     before::fill_metadata(object);
     before::unique_owners(call, object, false);
     // Fields that plugins and the strategy add have no owner: only the client's fields do.
-    if let Some(manager) = manager {
-        managers::updated(ctx, None, object, manager).await;
+    let mut entries = None;
+    match manager {
+        Some(manager)
+            if managers::may_be_apart(call, ctx.dry_run)
+                && !managers::has_managed_fields(object) =>
+        {
+            entries = managers::of_created(ctx, object, manager);
+        }
+        Some(manager) => managers::updated(ctx, None, object, manager).await,
+        None => {}
     }
     admission::mutate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
     ctx.kind.strategy.warnings_before_create(object).into_iter().for_each(|text| call.warn(text));
-    Ok(())
+    Ok(entries)
+}
+
+/// Decodes and admits the body for another attempt, which keeps the managed fields of the first.
+async fn admit_again(call: &Call, ctx: &Ctx<'_>, options: &WriteOptions) -> Result<Value, Status> {
+    let mut object = decode(call, options)?;
+    before::generate_name(&mut object);
+    admit(call, ctx, &mut object, None).await?;
+    Ok(object)
 }
 
 /// Runs the kind's strategy, validation and validating admission. Returns the changes of quotas to commit along.

@@ -211,7 +211,7 @@ pub(crate) async fn attempt(
     }
     let (key, revision, lease) = (item.key.clone(), item.revision, item.lease);
     let target = (!gone).then_some(&mut new);
-    let write = Write { key, new: target, old: Some(old), revision, lease, with };
+    let write = Write { key, new: target, entries: None, old: Some(old), revision, lease, with };
     match commit::commit(call, ctx, write).await? {
         Committed::Stored { revision, .. } if cut => {
             document::set_revision(&mut new, revision);

@@ -33,6 +33,11 @@ impl Footprint {
         Ok(item)
     }
 
+    /// Records the revision of an object that was read from a cache of this replica.
+    pub(crate) fn record(&self, key: &Bytes, revision: i64) {
+        self.reads.lock().insert(key.clone(), revision);
+    }
+
     /// Records that the request has committed a transaction.
     pub(crate) fn set_written(&self) {
         self.has_written.store(true, Ordering::Relaxed);

@@ -15,6 +15,7 @@ use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, create, input};
 use crate::conversion::Versions;
 use crate::fields;
+use crate::request_info::Subresource;
 
 /// Parsed patch.
 enum Patch {
@@ -205,6 +206,16 @@ impl Transform for Patcher<'_> {
             Ok(Patch::Apply(_)) => None,
             _ => Some(&self.manager),
         }
+    }
+
+    fn leaves_managed_fields(&self, _: &Subresource) -> bool {
+        let Ok(Patch::Merge(patch) | Patch::Strategic(patch)) = &self.patch else { return false };
+        // Directives may replace an object as a whole.
+        let is_plain = |part: &Value| {
+            let is_other = |name: &String| !name.starts_with('$') && name != "managedFields";
+            part.as_object().is_some_and(|part| part.keys().all(is_other))
+        };
+        is_plain(patch) && patch.get("metadata").is_none_or(is_plain)
     }
 }
 

@@ -31,6 +31,11 @@ pub(crate) trait Transform: Send + Sync {
     /// Manager of the changed fields; `None` if the transform has set the managed fields.
     fn manager(&self) -> Option<&str>;
 
+    /// Whether the transform neither reads nor sets managed fields, so that they can stay [apart](managers).
+    fn leaves_managed_fields(&self, _: &Subresource) -> bool {
+        false
+    }
+
     /// The whole object, if the client sent it; its uid is then a precondition.
     fn replacement(&self) -> Option<&Value> {
         None
@@ -53,6 +58,10 @@ impl Transform for Replace {
 
     fn manager(&self) -> Option<&str> {
         Some(&self.manager)
+    }
+
+    fn leaves_managed_fields(&self, subresource: &Subresource) -> bool {
+        !subresource.is_none() || !managers::has_managed_fields(&self.object)
     }
 
     fn replacement(&self) -> Option<&Value> {
@@ -115,12 +124,72 @@ pub(crate) async fn run(
     for attempt in 0..ATTEMPTS {
         let item = call.read(&key, attempt > 0).await?;
         let item = item.ok_or_else(|| call.not_found())?;
-        let old = call.decode(&item).await?;
-        if let Some(answer) = once(call, &ctx, &key, &item, &old, transform).await? {
+        let is_apart = transform.leaves_managed_fields(ctx.subresource)
+            && managers::may_be_apart(call, ctx.dry_run);
+        let (object, entries) = match is_apart {
+            true => {
+                call.decode_unmanaged(&item).map(|(object, text)| (object, Entries::Apart(text)))?
+            }
+            false => (call.decode(&item).await?, Entries::InObject),
+        };
+        let current = Current { item: &item, object, entries };
+        if let Some(answer) = once(call, &ctx, &key, &current, transform).await? {
             return Ok(answer);
         }
     }
     Err(conflict(call))
+}
+
+/// The stored object of an attempt.
+struct Current<'a> {
+    item: &'a Item,
+    object: Value,
+    entries: Entries<'a>,
+}
+
+/// Place of the managed fields of a stored object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Entries<'a> {
+    InObject,
+    /// [Apart](managers) from it, if it has any.
+    Apart(Option<&'a str>),
+}
+
+/// Applies the transform, and assigns the changed fields to its manager. Returns the new object, and its managed fields
+/// if they are apart; `None` if the client's resourceVersion is not the current one.
+async fn change(
+    call: &Call,
+    ctx: &Ctx<'_>,
+    current: &Current<'_>,
+    transform: &dyn Transform,
+) -> Result<Option<(Value, Option<String>)>, Status> {
+    let old = &current.object;
+    if let Some(replacement) = transform.replacement() {
+        check_precondition(call, replacement, old, "uid", ctx.dry_run)?;
+    }
+    let mut new = match Versions::run(ctx.kind, |versions| transform.apply(old, versions)).await? {
+        // An error may quote the whole object.
+        Err(_) if current.entries != Entries::InObject => {
+            transform.apply(&call.decode(current.item).await?, &Versions::new(ctx.kind))?
+        }
+        new => new?,
+    };
+    require_revision(call, &new)?;
+    if let Fresh::No = check_revision(&new, old, transform)? {
+        return Ok(None);
+    }
+    before::unique_owners(call, &mut new, transform.replacement().is_none());
+    let mut entries = None;
+    match (transform.manager(), current.entries) {
+        (Some(manager), Entries::Apart(before)) => {
+            entries = managers::of_changed(ctx, (old, before), &mut new, manager);
+        }
+        (Some(manager), Entries::InObject) => {
+            managers::updated(ctx, Some(old), &mut new, manager).await;
+        }
+        (None, _) => managers::keep_times(&mut new, old),
+    }
+    Ok(Some((new, entries)))
 }
 
 /// One attempt; `None` after a conflict that may be retried.
@@ -128,25 +197,14 @@ async fn once(
     call: &Call,
     ctx: &Ctx<'_>,
     key: &Bytes,
-    item: &Item,
-    old: &Value,
+    current: &Current<'_>,
     transform: &dyn Transform,
 ) -> Result<Option<Answer>, Status> {
-    if let Some(replacement) = transform.replacement() {
-        check_precondition(call, replacement, old, "uid", ctx.dry_run)?;
-    }
-    let mut new = Versions::run(ctx.kind, |versions| transform.apply(old, versions)).await??;
-    require_revision(call, &new)?;
-    match check_revision(&new, old, transform)? {
-        Fresh::Yes => {}
-        Fresh::No => return stale(call, item).await,
-    }
-
-    before::unique_owners(call, &mut new, transform.replacement().is_none());
-    match transform.manager() {
-        Some(manager) => managers::updated(ctx, Some(old), &mut new, manager).await,
-        None => managers::keep_times(&mut new, old),
-    }
+    let (item, old) = (current.item, &current.object);
+    let Some((mut new, entries)) = change(call, ctx, current, transform).await? else {
+        return stale(call, item).await;
+    };
+    let entries = entries.as_deref();
     let dry_run = ctx.dry_run;
     if *ctx.subresource != Subresource::Scale {
         admission::mutate(call, Operation::Update, Some(&mut new), Some(old), dry_run).await?;
@@ -163,7 +221,9 @@ async fn once(
     let with = admission::charge(&review, Some(&new)).await?;
     document::set_revision(&mut new, item.revision);
     let gone = goes(ctx, &new);
-    if !gone && same(&new, old) && !call.server.storage.is_stale(key).await? {
+    let is_same = !gone && same(&new, old) && same_texts(entries, current.entries);
+    if is_same && !call.server.storage.is_stale(key).await? {
+        managers::attach(&mut new, entries);
         return Ok(Some(Answer::object(new)));
     }
     let lease = item.lease;
@@ -171,6 +231,7 @@ async fn once(
     let write = Write {
         key: key.clone(),
         new: (!gone).then_some(&mut new),
+        entries,
         old: Some(old),
         revision,
         lease,
@@ -182,6 +243,7 @@ async fn once(
             Ok(Some(Answer::stored(value, revision)))
         }
         Committed::Stored { revision, value: None } => {
+            managers::attach(&mut new, entries);
             document::set_revision(&mut new, revision);
             Ok(Some(Answer::object(new)))
         }
@@ -201,17 +263,28 @@ pub(crate) fn goes(ctx: &Ctx<'_>, object: &Value) -> bool {
 
 /// Whether objects are equal except for times in managed fields; such an update is not stored.
 fn same(new: &Value, old: &Value) -> bool {
-    let entries = |new: &Value, old: &Value| match (new.as_array(), old.as_array()) {
+    let (meta, old_meta) = (&new["metadata"], &old["metadata"]);
+    same_except(meta, old_meta, "managedFields")
+        && same_except(new, old, "metadata")
+        && same_entries(&meta["managedFields"], &old_meta["managedFields"])
+}
+
+/// Whether managed fields are equal except for their times.
+fn same_entries(new: &Value, old: &Value) -> bool {
+    match (new.as_array(), old.as_array()) {
         (Some(new), Some(old)) => {
             let mut pairs = new.iter().zip(old);
             new.len() == old.len() && pairs.all(|(new, old)| same_except(new, old, "time"))
         }
         _ => new == old,
-    };
-    let (meta, old_meta) = (&new["metadata"], &old["metadata"]);
-    same_except(meta, old_meta, "managedFields")
-        && same_except(new, old, "metadata")
-        && entries(&meta["managedFields"], &old_meta["managedFields"])
+    }
+}
+
+/// [`same_entries`] for managed fields that are apart.
+fn same_texts(new: Option<&str>, old: Entries<'_>) -> bool {
+    let Entries::Apart(old) = old else { return true };
+    let parse = |text: Option<&str>| text.and_then(|text| serde_json::from_str(text).ok());
+    new == old || parse(new).zip(parse(old)).is_some_and(|(new, old)| same_entries(&new, &old))
 }
 
 /// Whether objects are equal except for one field.

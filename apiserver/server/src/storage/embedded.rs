@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::RwLock;
 use proto::etcdserverpb as pb;
 use proto::mvccpb::KeyValue;
 use store::{Handle, WatchBatch, WatchSpec, Watcher};
@@ -14,11 +15,13 @@ use super::{Batch, Compare, Error, Event, Got, Item, Outcome, Page, Range, Stora
 pub struct Embedded {
     handle: Handle,
     lease: SharedLease,
+    /// Prefixes of [`Storage::last_change`].
+    watched: RwLock<Vec<(Bytes, Watcher)>>,
 }
 
 impl Embedded {
     pub fn new(handle: Handle) -> Self {
-        Self { handle, lease: SharedLease::default() }
+        Self { handle, lease: SharedLease::default(), watched: RwLock::default() }
     }
 }
 
@@ -140,6 +143,19 @@ impl Storage for Embedded {
 
     fn revision(&self) -> i64 {
         self.handle.revision()
+    }
+
+    fn last_change(&self, prefix: &Bytes) -> Option<i64> {
+        if let Some((_, watcher)) = self.watched.read().iter().find(|(own, _)| own == prefix) {
+            return watcher.last_change();
+        }
+        let mut watched = self.watched.write();
+        if !watched.iter().any(|(own, _)| own == prefix) {
+            let range_end = super::keys::prefix_end(prefix);
+            let spec = WatchSpec { key: prefix.clone(), range_end, ..WatchSpec::default() };
+            watched.push((prefix.clone(), self.handle.watch(spec)));
+        }
+        None
     }
 
     async fn get_local(&self, key: &Bytes) -> Result<Got, Error> {

@@ -207,6 +207,10 @@ impl Storage for Encrypted {
         self.inner.revision()
     }
 
+    fn last_change(&self, prefix: &Bytes) -> Option<i64> {
+        self.inner.last_change(prefix)
+    }
+
     async fn get_local(&self, key: &Bytes) -> Result<Got, Error> {
         self.open_got(self.inner.get_local(key).await?).await
     }

@@ -61,6 +61,13 @@ impl Storage for Memory {
         self.state.lock().revision
     }
 
+    fn last_change(&self, prefix: &Bytes) -> Option<i64> {
+        let state = self.state.lock();
+        let keys =
+            state.keys.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(prefix));
+        Some(keys.filter_map(|(_, versions)| Some(versions.last()?.0)).max().unwrap_or(0))
+    }
+
     async fn get_local(&self, key: &Bytes) -> Result<Got, Error> {
         let state = self.state.lock();
         Ok(Got { item: state.at(key, state.revision), revision: state.revision })

@@ -26,18 +26,9 @@ pub(super) async fn admit(
         return Ok(());
     }
     let Some(mut options) = options(info, kind) else { return Ok(()) };
-    let call = Call {
-        server: server.clone(),
-        info: info.clone(),
-        kind: kind.clone(),
-        user: user.clone(),
-        headers: headers.clone(),
-        body: Bytes::new(),
-        form: Form::default(),
-        warnings: Default::default(),
-        empty_lists: Default::default(),
-        footprint: Default::default(),
-    };
+    let (server, info, kind) = (server.clone(), info.clone(), kind.clone());
+    let call =
+        Call::new(server, info, kind, user.clone(), headers.clone(), Bytes::new(), Form::default());
     admission::mutate(&call, Operation::Connect, Some(&mut options), None, false).await?;
     admission::validate(&call, Operation::Connect, Some(&options), None, false).await
 }

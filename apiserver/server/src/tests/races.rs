@@ -222,3 +222,31 @@ async fn releasing_a_lease_is_retried_without_a_store_leader() {
     let tried = rig.storage.get_local(&Bytes::from_static(b"/tried")).await.expect("a store");
     assert!(tried.item.is_some(), "the first attempt failed");
 }
+
+#[tokio::test]
+async fn a_create_whose_generated_name_is_taken_is_admitted_again_with_another() {
+    // Another client takes the first name.
+    let rig = rig(|memory, txn| {
+        Box::pin(async move {
+            let start = Bytes::from("/registry/pods/");
+            let is_pod = txn.puts.iter().any(|(key, ..)| key.starts_with(&start));
+            let pods = Range { end: keys::prefix_end(&start), start, ..Range::default() };
+            if is_pod && memory.range(pods).await?.items.is_empty() {
+                memory.txn(txn.clone()).await?;
+            }
+            memory.txn(txn).await
+        })
+    })
+    .await;
+    let namespace = "/api/v1/namespaces/default";
+    let account = json!({"metadata": {"name": "default"}});
+    rig.admin(&format!("POST {namespace}/serviceaccounts"), Some(account)).await;
+    let mut sent = pod("");
+    sent["metadata"]["generateName"] = "web-".into();
+    let made = rig.create(&format!("{namespace}/pods"), sent).await;
+    let (_, all) = rig.admin(&format!("GET {namespace}/pods"), None).await;
+    let [one, other] = crate::fields::list(&all, "items") else { panic!("two Pods: {all}") };
+    assert_eq!(one["metadata"]["managedFields"], other["metadata"]["managedFields"]);
+    assert!(made["metadata"]["managedFields"].is_array(), "{made}");
+    assert_eq!(crate::fields::list(&made, "/spec/volumes").len(), 1, "one token volume");
+}

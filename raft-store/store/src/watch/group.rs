@@ -102,6 +102,12 @@ impl Group {
         self.queue.lock().floor
     }
 
+    /// Revision of the newest event, or the floor if the queue has none.
+    pub(super) fn last_change(&self) -> i64 {
+        let queue = self.queue.lock();
+        queue.batches.back().map_or(queue.floor, |batch| batch.revision)
+    }
+
     pub(super) fn wake(&self, revision: i64) {
         self.latest.send_replace(revision);
     }

@@ -221,3 +221,21 @@ async fn closing_the_hub_ends_its_watchers() {
     let closing = async { fixture.hub.close() };
     tokio::join!(waiting, closing);
 }
+
+#[test]
+fn the_last_change_of_a_range_follows_its_published_events_only() {
+    // The ring keeps nothing, so that queues are trimmed at once.
+    for ring in [0, 1 << 20] {
+        let fixture = Fixture::new(ring);
+        let watcher = fixture.watch("p/", "p0", 0);
+        fixture.put("p/a", "1");
+        fixture.put("q/a", "elsewhere");
+        assert_eq!(watcher.last_change(), Some(2));
+        let unpublished = fixture.store.put_batches("p/a", "2");
+        assert_eq!(watcher.last_change(), None);
+        fixture.hub.publish(unpublished);
+        assert_eq!(watcher.last_change(), Some(4));
+        fixture.hub.reset(9);
+        assert_eq!(watcher.last_change(), Some(9));
+    }
+}

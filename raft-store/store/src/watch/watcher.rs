@@ -91,6 +91,13 @@ impl Watcher {
         None
     }
 
+    /// A revision that changes with each event of the range, delivered or not; `None` while reads see a revision whose
+    /// events are not published yet.
+    pub fn last_change(&self) -> Option<i64> {
+        let revision = self.current.load().revision();
+        (self.hub.published() >= revision).then(|| self.group.last_change())
+    }
+
     /// The revision up to which everything has been delivered, unless events are pending.
     pub fn progress(&self) -> Option<i64> {
         self.tracker().progress()

@@ -12,6 +12,6 @@ pub(crate) use self::{
     field_set::field_set,
     merge::merge,
     remove::{remove, with_named_fields},
-    shape::Shape,
+    shape::{Form, ListForm, MapForm, Shape},
     validate::{has_keys, validate},
 };

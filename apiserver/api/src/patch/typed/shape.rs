@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::{
     facts::{ListType, Name, Node, Scalar, Ty, Unknown},
+    fields::member,
     go_text::quoted,
     patch::field_path::{Element, Literal},
 };
@@ -177,6 +178,16 @@ impl ListForm<'_> {
         }
     }
 
+    /// Whether an item has an [element](Self::element).
+    pub(crate) fn identifies(&self, item: &Value) -> bool {
+        match (self.items, item) {
+            (Items::Keys(names), Value::Object(map)) => {
+                names.iter().any(|name| self.key(map, name).is_some())
+            }
+            _ => self.element(0, item).is_ok(),
+        }
+    }
+
     fn keyed(&self, names: &[Name], item: &Value) -> Result<Element, String> {
         let map = match item {
             Value::Null => {
@@ -187,7 +198,7 @@ impl ListForm<'_> {
         };
         let mut keys = Vec::with_capacity(names.len());
         for name in names {
-            let value = map.get(name.as_ref()).or_else(|| self.default(name));
+            let value = self.key(map, name);
             keys.extend(value.map(|value| (name.to_string(), Literal(value.clone()))));
         }
         if keys.is_empty() {
@@ -202,10 +213,16 @@ impl ListForm<'_> {
         Ok(Element::Key(keys))
     }
 
-    /// The default of a key.
-    fn default(&self, name: &str) -> Option<&Value> {
-        let Shape::Known(ty) = self.elem else { return None };
-        ty.child(name)?.0.default.as_ref()
+    /// The value of a key of an item, or its default.
+    fn key<'v>(
+        &'v self,
+        item: &'v serde_json::Map<String, Value>,
+        name: &str,
+    ) -> Option<&'v Value> {
+        member(item, name).or_else(|| {
+            let Shape::Known(ty) = self.elem else { return None };
+            ty.child(name)?.0.default.as_ref()
+        })
     }
 }
 

@@ -110,7 +110,7 @@ impl Validator {
 pub(crate) fn has_keys(shape: Shape<'_>, value: &Value) -> bool {
     match (shape.form(value), value) {
         (Form::List(form), Value::Array(items)) => {
-            items.iter().all(|item| form.element(0, item).is_ok() && has_keys(form.elem, item))
+            items.iter().all(|item| form.identifies(item) && has_keys(form.elem, item))
         }
         (Form::Map(form), Value::Object(fields)) => fields
             .iter()

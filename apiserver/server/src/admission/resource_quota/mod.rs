@@ -13,16 +13,16 @@ use api::quantity::Quantity;
 use api::status::Status;
 use serde_json::Value;
 
+use super::lookup::{self, Found};
 use super::resources::{Amounts, amounts};
 use super::{Operation, Review};
 use crate::request_info::Subresource;
-use crate::storage::{Compare, Item, Range, Txn, keys};
+use crate::storage::{Compare, Txn};
 use crate::{document, fields, managers};
 
 /// Quota that applies to a write.
 struct Quota {
-    item: Item,
-    object: Value,
+    stored: Found,
     /// Limits of the resources that the object uses.
     hard: Amounts,
     used: Amounts,
@@ -41,7 +41,7 @@ pub(crate) async fn charge(
     }
     let refuse = |why: &str| Err(review.forbidden(Some(new), why));
     for quota in &quotas {
-        let name = fields::text(&quota.object, "/metadata/name");
+        let name = fields::text(&quota.stored.object, "/metadata/name");
         if review.creates("", "pods")
             && let Some(missing) = usage::unspecified(new, &quota.hard)
         {
@@ -73,7 +73,7 @@ pub(crate) async fn charge(
                 |all: &Amounts| printed(&masked(all, |name| exceeded.contains(&name.to_owned())));
             return refuse(&format!(
                 "exceeded quota: {}, requested: {}, used: {}, limited: {}",
-                fields::text(&quota.object, "/metadata/name"),
+                fields::text(&quota.stored.object, "/metadata/name"),
                 of(&asked),
                 of(&quota.used),
                 of(&quota.hard)
@@ -103,19 +103,18 @@ fn can_increase_usage(review: &Review<'_>) -> bool {
 
 /// Quotas of the namespace whose scopes match the object.
 async fn quotas(review: &Review<'_>, new: &Value) -> Result<Vec<Quota>, Status> {
-    let start = keys::prefix(&keys::folder("", "resourcequotas"), Some(review.call.namespace()));
-    let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
     let mut found = Vec::new();
-    for item in review.call.server.storage.range(range).await?.items {
-        let object = document::decode(&item.value, item.revision)
-            .map_err(|error| Status::internal(&error.to_string()))?;
+    let all =
+        lookup::all_stored(review.call, "", "resourcequotas", review.call.namespace()).await?;
+    for stored in all.iter() {
+        let object = &*stored.object;
         let hard = amounts(object.pointer("/status/hard"));
         let hard = masked(&hard, |resource| usage::measures(&review.call.kind, resource));
-        if hard.is_empty() || !scopes::matches(&review.call.kind, &object, new) {
+        if hard.is_empty() || !scopes::matches(&review.call.kind, object, new) {
             continue;
         }
         let used = amounts(object.pointer("/status/used"));
-        found.push(Quota { item, object, hard, used });
+        found.push(Quota { stored: stored.clone(), hard, used });
     }
     Ok(found)
 }
@@ -144,8 +143,8 @@ fn printed(all: &Amounts) -> String {
 
 /// Adds the quota's new `status.used` to the transaction.
 fn update_usage(review: &Review<'_>, quota: Quota, asked: &Amounts, used: &Amounts, txn: &mut Txn) {
-    let Quota { item, object, .. } = quota;
-    let mut new = object.clone();
+    let Found { key, revision, lease, object } = quota.stored;
+    let mut new = Value::clone(&object);
     let text = |amount: &Quantity| Value::from(amount.to_string());
     let map = new.pointer_mut("/status/used").and_then(Value::as_object_mut);
     if let Some(map) = map {
@@ -156,6 +155,6 @@ fn update_usage(review: &Review<'_>, quota: Quota, asked: &Amounts, used: &Amoun
     if let Some(kind) = kinds.get("", "v1", "resourcequotas") {
         managers::record(&kind, &Subresource::Status, Some(&object), &mut new, "kube-apiserver");
     }
-    txn.compares.push(Compare::Revision(item.key.clone(), item.revision));
-    txn.puts.push((item.key, document::encode(&new), item.lease));
+    txn.compares.push(Compare::Revision(key.clone(), revision));
+    txn.puts.push((key, document::encode(&new), lease));
 }

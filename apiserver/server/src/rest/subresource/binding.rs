@@ -79,7 +79,7 @@ async fn bind(
     for attempt in 0..ATTEMPTS {
         let item = call.read(&key, attempt > 0).await?;
         let item = item.ok_or_else(|| call.not_found())?;
-        let old = call.decode(&item).await?;
+        let (old, entries) = call.decode_unmanaged(&item)?;
         for field in ["uid", "resourceVersion"] {
             check_precondition(call, &binding, &old, field, options.dry_run)?;
         }
@@ -90,6 +90,7 @@ async fn bind(
         let write = Write {
             key: key.clone(),
             new: Some(&mut new),
+            entries,
             old: Some(&old),
             revision,
             lease,
