@@ -347,9 +347,7 @@ impl NetSnapshot<TypeConfig> for Network {
         let state = wire::applied_state(meta.last_log_id.as_ref(), &meta.last_membership);
         let id = stdx::simulated::random().max(1);
         let start = pb::SnapshotStart { vote: Some(wire::vote(&vote)), state: Some(state), id };
-        let checkpoint = Arc::new(checkpoint);
-        let _removal = snapshot::RemovalInBackground::of(checkpoint.clone());
-        let sending = self.send_snapshot(checkpoint, start);
+        let sending = self.send_snapshot(Arc::new(checkpoint), start);
         let response = tokio::select! {
             biased;
             response = sending => response?,

@@ -40,33 +40,20 @@ impl Checkpoint {
     }
 }
 
-/// Holds a copy, and drops it on the blocking pool: deleting large files would stall the [group](crate::task_group).
-pub(crate) struct RemovalInBackground(Option<Arc<Checkpoint>>);
-
-impl RemovalInBackground {
-    pub(crate) fn of(checkpoint: Arc<Checkpoint>) -> Self {
-        Self(Some(checkpoint))
-    }
-}
-
-impl Drop for RemovalInBackground {
-    fn drop(&mut self) {
-        let checkpoint = self.0.take();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current()
-            && !stdx::simulated::is_on()
-        {
-            runtime.spawn_blocking(move || drop(checkpoint));
-        }
-    }
-}
-
 impl Drop for Checkpoint {
+    /// Deletes on the blocking pool: large files would stall [Raft's task](crate::task_group).
     fn drop(&mut self) {
-        if let Some(dir) = &self.dir
-            && let Err(error) = fs::remove_dir_all(dir)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(dir = %dir.display(), %error, "snapshot directory not deleted");
+        let Some(dir) = self.dir.take() else { return };
+        let remove = move || {
+            if let Err(error) = fs::remove_dir_all(&dir)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(dir = %dir.display(), %error, "snapshot directory not deleted");
+            }
+        };
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) if !stdx::simulated::is_on() => drop(runtime.spawn_blocking(remove)),
+            _ => remove(),
         }
     }
 }

@@ -8,7 +8,7 @@
 
 mod relay;
 
-use std::{future::poll_fn, io, panic::AssertUnwindSafe, pin::pin};
+use std::{future::poll_fn, io, panic::AssertUnwindSafe, pin::pin, task::Poll};
 
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::coop};
@@ -42,7 +42,7 @@ impl TaskGroup {
         name: &'static str,
         future: impl Future<Output = ()> + Send + 'static,
     ) {
-        let guarded = AssertUnwindSafe(resumed(future)).catch_unwind().map(move |outcome| {
+        let guarded = AssertUnwindSafe(take_turns(future)).catch_unwind().map(move |outcome| {
             if outcome.is_err() {
                 tracing::error!(task = name, "task panicked");
             }
@@ -77,16 +77,22 @@ pub(crate) async fn outside_group<T: Send + 'static>(
     AbortOnDropHandle::new(stdx::task::spawn("consensus-work", future)).await.ok()
 }
 
-/// Wakes a member that has run out of the task's budget. Tokio would do that only when this thread has nothing else to do,
-/// so that a long task on it would stall the member.
-async fn resumed(future: impl Future<Output = ()>) {
-    let mut future = pin!(future);
+/// Shares the task's budget between the members.
+///
+/// A member that runs out of it is woken at once: tokio would do that only when this thread has nothing else to do, so that
+/// a long task on it would stall the member. The one that has spent the budget skips a turn, or it would always be first.
+async fn take_turns(future: impl Future<Output = ()>) {
+    let (mut future, mut skips) = (pin!(future), false);
     poll_fn(|cx| {
-        let polled = future.as_mut().poll(cx);
-        if polled.is_pending() && !coop::has_budget_remaining() {
-            cx.waker().wake_by_ref();
+        if !std::mem::take(&mut skips) && coop::has_budget_remaining() {
+            let polled = future.as_mut().poll(cx);
+            if polled.is_ready() || coop::has_budget_remaining() {
+                return polled;
+            }
+            skips = true;
         }
-        polled
+        cx.waker().wake_by_ref();
+        Poll::Pending
     })
     .await;
 }
@@ -135,14 +141,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_that_is_always_ready_starves_no_other() {
+    async fn members_that_spend_the_whole_budget_starve_no_other() {
         let group = TaskGroup::start().unwrap();
-        let busy = poll_fn(|cx| {
-            cx.waker().wake_by_ref();
-            std::task::Poll::Pending
-        });
-        group.spawn("test", busy);
-        run_in(&group, sleep(Duration::from_millis(1))).await;
+        for _ in 0..4 {
+            group.spawn("test", async {
+                loop {
+                    coop::consume_budget().await;
+                }
+            });
+            run_in(&group, sleep(Duration::from_millis(1))).await;
+        }
     }
 
     #[tokio::test]

@@ -3,7 +3,14 @@
 //! Every request carries headers with the ids of the cluster, the receiver and the sender, so that
 //! a request to an address that now belongs to another member or cluster is rejected.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{Stream, StreamExt, stream::BoxStream};
 use hyper_util::rt::TokioIo;
@@ -157,6 +164,7 @@ impl Links {
             snapshot: channel(&connector),
             connector,
             up_since,
+            needs_grpc: AtomicBool::new(false),
             announced: Mutex::default(),
         }
     }
@@ -174,6 +182,8 @@ pub(crate) struct Link {
     snapshot: Channel,
     /// When the control stream was opened, if it is open.
     up_since: UpSince,
+    /// Whether the last control stream got no upgrade, so that append streams don't try.
+    needs_grpc: AtomicBool,
     /// The last [announcement](crate::early_commit) to the member.
     pub(super) announced: Mutex<Option<LogId>>,
 }
@@ -212,7 +222,11 @@ impl Link {
             let io = connector.connect().await;
             let io = io.map_err(|error| Status::unavailable(stdx::chain(&error)))?;
             // A proxy between the members may speak HTTP/2 only.
-            Ok(bare::request_upgrade(io, path, headers.into_headers()).await.ok().flatten())
+            let upgraded = bare::request_upgrade(io, path, headers.into_headers()).await;
+            Ok(upgraded
+                .inspect_err(|error| tracing::debug!(%error, "upgrade failed"))
+                .ok()
+                .flatten())
         };
         let opened = outside_group(timeout(UPGRADE_TIMEOUT, opening)).await;
         opened.and_then(Result::ok).unwrap_or(Ok(None))
@@ -223,7 +237,8 @@ impl Link {
         &self,
         requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
     ) -> Result<Messages<pb::AppendResponse>, Status> {
-        match self.open_bare(APPEND_PATH).await? {
+        let needs_grpc = self.needs_grpc.load(Ordering::Relaxed);
+        match if needs_grpc { None } else { self.open_bare(APPEND_PATH).await? } {
             Some(connection) => Ok(connection.call(requests).boxed()),
             None => {
                 self.append_by_grpc(ConnectionKind::Append, requests).await.map(StreamExt::boxed)
@@ -245,11 +260,12 @@ impl Link {
         &self,
         requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
     ) -> Result<Messages<pb::ForwardResponse>, Status> {
-        let mut client = self.client(ConnectionKind::Control);
-        let any_call = client.membership(pb::MembershipRequest {});
-        match tokio::try_join!(biased; self.open_bare(FORWARD_PATH), any_call)? {
-            (Some(connection), _) => Ok(connection.call(requests).boxed()),
-            (None, _) => self.forward_by_grpc(requests).await,
+        self.client(ConnectionKind::Control).membership(pb::MembershipRequest {}).await?;
+        let bare = self.open_bare(FORWARD_PATH).await?;
+        self.needs_grpc.store(bare.is_none(), Ordering::Relaxed);
+        match bare {
+            Some(connection) => Ok(connection.call(requests).boxed()),
+            None => self.forward_by_grpc(requests).await,
         }
     }
 

@@ -22,7 +22,7 @@ use tokio::{
 
 /// Polls in a row, after which other tasks have their turn.
 const MAX_POLLS: usize = 4;
-/// Time between checks of the [watchdog](watch); a group stands still for at most twice as long.
+/// Time between checks of the [watchdog](watch); an idle thread sleeps through events for at most twice as long.
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(25);
 
 const IDLE: u8 = 0;
@@ -82,11 +82,12 @@ impl Relay {
             for _ in 0..MAX_POLLS {
                 self.state.swap(POLLING, Ordering::AcqRel);
                 let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
-                if polled.is_ready() || self.state.swap(IDLE, Ordering::AcqRel) == POLLING {
-                    return polled;
-                }
-                if !tokio::task::coop::has_budget_remaining() {
+                let is_woken = self.state.swap(IDLE, Ordering::AcqRel) == WOKEN;
+                if polled.is_pending() && !tokio::task::coop::has_budget_remaining() {
                     break;
+                }
+                if polled.is_ready() || !is_woken {
+                    return polled;
                 }
             }
             cx.waker().wake_by_ref();

@@ -128,9 +128,9 @@ impl Lessor {
     }
 
     async fn renew(&self, id: i64) -> Result<LeaseKeepAliveResponse, consensus::Error> {
-        // The renewal of a known lease must not wait for a slow apply loop: the lease would expire meanwhile.
-        let is_known = self.deadlines.lock().left(Instant::now(), id).is_some();
-        let term = self.confirm(!is_known).await?;
+        // The renewal of a running lease must not wait for a slow apply loop: the lease would expire meanwhile.
+        let left = self.deadlines.lock().left(Instant::now(), id);
+        let term = self.confirm(left.is_none_or(|left| left.is_zero())).await?;
         self.clear_checkpoint(term, id).await?;
         let mut deadlines = self.deadlines.lock();
         if deadlines.term() != Some(term) {

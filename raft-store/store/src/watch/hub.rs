@@ -258,11 +258,9 @@ impl Hub {
         shared.ring.batches.clear();
         shared.ring.bytes = 0;
         shared.ring.floor = revision;
+        shared.groups.all().for_each(|group| group.reset(revision));
         self.published.store(revision, Ordering::Release);
-        for group in shared.groups.all() {
-            group.reset(revision);
-            group.wake(revision);
-        }
+        shared.groups.all().for_each(|group| group.wake(revision));
     }
 
     /// Ends all watches.
