@@ -240,6 +240,25 @@ mod tests {
         check(&disk, last + 1);
     }
 
+    #[test]
+    fn a_flush_that_has_waited_for_space_without_writes_succeeds() {
+        let Some(small) = SmallDisk::new() else { return skipped() };
+        let give_up_after = Duration::from_secs(20);
+        let reserve = small.0.path().join("reserve");
+        let reserve = Reserve::with_give_up_after(reserve, 1 << 20, give_up_after);
+        let disk = Disk::open(&small.0.path().join("state"), &reserve).unwrap();
+        put(&disk, 20, 256 << 10);
+        small.fill();
+        std::thread::scope(|threads| {
+            let flushing = threads.spawn(|| disk.flush());
+            // Time for more retries than `give_up_after` has seconds.
+            std::thread::park_timeout(Duration::from_secs(3));
+            assert!(!flushing.is_finished(), "the disk is not full");
+            small.clear();
+            flushing.join().unwrap().unwrap();
+        });
+    }
+
     #[tokio::test]
     async fn deferred_writes_fail_after_a_timeout_despite_free_space() {
         let Some(small) = SmallDisk::new() else { return skipped() };

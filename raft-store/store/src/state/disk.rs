@@ -392,6 +392,8 @@ impl Disk {
             if self.is_deferring() {
                 return Err(io::ErrorKind::StorageFull.into());
             }
+            // Fails while the database recovers from a full disk. Each flush then would delay that by a second.
+            self.put(WriteBatch::default())?;
             self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(failed)
         })
     }
