@@ -18,7 +18,7 @@
 //! A client can now know of a write before the leader does. So a [read index](crate::read_index) covers all announced
 //! entries, and the leader waits for their commit before it returns one.
 //!
-//! Nothing is announced to older versions, nor unless leader and follower are a majority.
+//! The leader announces only to a follower that forms a majority with it, and never to an older version.
 
 use std::sync::Arc;
 

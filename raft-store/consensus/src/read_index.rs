@@ -9,6 +9,8 @@
 //! to complete a write before them. It counts like a response. Of three voters, leader and witness are a majority, so
 //! the leader answers without heartbeats. No clock is involved.
 //!
+//! A follower may have committed entries [early](crate::early_commit). The index covers those too.
+//!
 //! All reads that wait when a round begins share it. Reads that come later wait for the next round.
 
 use std::{sync::Arc, time::Duration};

@@ -48,8 +48,8 @@ pub(super) const FORWARD_PATH: &str = "/trireme.peer.Peer/Forward";
 
 /// HTTP/2 window of a stream and of a connection.
 const FLOW_CONTROL_WINDOW: u32 = 8 << 20;
-/// Time to open a bare stream. gRPC takes over after it, because its attempts to connect outlast their callers: the first
-/// addresses of a member may not answer.
+/// Time to open a bare stream, after which the call uses gRPC. If a member's first address is silent, only gRPC reaches
+/// the next one: its channel keeps connecting after a call has timed out.
 pub(super) const UPGRADE_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// One direction of a streaming call.
@@ -232,7 +232,7 @@ impl Link {
         opened.and_then(Result::ok).unwrap_or(Ok(None))
     }
 
-    /// Opens a stream of append requests that lasts.
+    /// Opens the pipelined stream of log entries: a bare one if possible.
     pub(crate) async fn append(
         &self,
         requests: impl Stream<Item = pb::AppendRequest> + Send + 'static,
@@ -246,7 +246,7 @@ impl Link {
         }
     }
 
-    /// Opens a stream of append requests on an existing connection.
+    /// Opens a stream of append requests on a gRPC channel of this link.
     pub(crate) async fn append_by_grpc(
         &self,
         kind: ConnectionKind,
