@@ -14,7 +14,7 @@
 //! | topic | module |
 //! |---|---|
 //! | how a failed leader is detected and replaced | [`failure_detection`] |
-//! | group commit, fsync | `log::writer` |
+//! | group commit, fsync | `log::writer`, [`commit_delay`] |
 //! | writes through followers in one round trip | [`early_commit`] |
 //! | linearizable reads | [`read_index`] |
 //! | requests through elections, without taking effect twice | [`proposals`] |
@@ -27,6 +27,7 @@
 
 mod adapter;
 mod bootstrap;
+mod commit_delay;
 mod components;
 mod config;
 mod discovery;
@@ -50,6 +51,7 @@ mod log_compaction;
 mod membership;
 mod net;
 mod peers;
+mod precise_timer;
 mod proposals;
 mod read_index;
 mod removed_members;

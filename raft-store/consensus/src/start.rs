@@ -31,6 +31,7 @@ use crate::{
     identity::Identity,
     log::LogStore,
     net::{Factory, link::Links, service},
+    precise_timer::PreciseTimer,
     task_group::TaskGroup,
     types::{LogId, Raft},
 };
@@ -94,7 +95,9 @@ pub async fn start_on<L: Accept>(
     let (raft, applied) = links.tasks.enter(starting).await?;
     bootstrap::form_cluster(&config, &raft).await?;
 
-    let foundation = Foundation { raft, applied, identity, links, log, machine, service, scratch };
+    let timer = PreciseTimer::new().map_err(|source| Error::io("creating a timer", source))?;
+    let foundation =
+        Foundation { raft, applied, identity, links, log, machine, service, scratch, timer };
     let (components, channels) = Components::new(&config, foundation)
         .map_err(|source| Error::io("reading the list of removed members", source))?;
     let components = Arc::new(components);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 
 use super::cluster::{Cluster, wait_until};
 use crate::Role;
@@ -15,6 +16,27 @@ async fn a_follower_forwards_proposals_to_the_leader() {
     cluster.propose(follower, "one").await.unwrap();
     cluster.propose(leader, "two").await.unwrap();
     cluster.wait_values(&["one", "two"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_proposals_of_all_members_are_applied_once_each() {
+    let cluster = Cluster::start(3).await;
+    cluster.leader().await;
+    let (clients, rounds, cluster) = (7, 20, &cluster);
+    // The clients end one after the other, so that some groups are held in vain.
+    let values = |client: usize| (0..rounds + client).map(move |round| format!("{client}/{round}"));
+    join_all((0..clients).map(|client| async move {
+        for value in values(client) {
+            cluster.propose_until_done(client % 3, &value).await;
+        }
+    }))
+    .await;
+    cluster.wait_caught_up().await;
+    let mut expected: Vec<String> = (0..clients).flat_map(values).collect();
+    let mut applied = cluster.values(0);
+    expected.sort();
+    applied.sort();
+    assert_eq!(applied, expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
