@@ -61,7 +61,7 @@ fn run(cli: cli::Cli) -> anyhow::Result<()> {
     cli.init_log();
     runtime::open_files::raise();
     stdx::tls::install_provider();
-    let runtime = tokio::runtime::Runtime::new()?;
+    let runtime = stdx::runtime::new()?;
     let outcome = runtime.block_on(cli.command.run());
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     outcome

@@ -1,5 +1,5 @@
-//! Shared foundation of all crates: shutdown, named tasks, TLS, a certificate authority, an HTTP server loop, atomic
-//! file replacement, error chains, telemetry.
+//! Shared foundation of all crates: the runtime, shutdown, named tasks, TLS, a certificate authority, an HTTP server
+//! loop, atomic file replacement, error chains, telemetry.
 //!
 //! Free of Kubernetes and etcd. A helper belongs here only when two crates need it.
 
@@ -10,6 +10,7 @@ pub mod go_duration;
 pub mod metrics;
 pub mod pki;
 pub mod reload;
+pub mod runtime;
 pub mod serve;
 pub mod shutdown;
 pub mod simulated;

@@ -77,6 +77,7 @@ impl Pending {
             return Err(Error::TooManyRequests);
         }
         waiters.insert(id, waiter);
+        stdx::runtime::report_waiting(waiters.len());
         Ok((id, result))
     }
 }
