@@ -1,8 +1,11 @@
-//! Sends the acknowledgement of gRPC's bandwidth probe together with the next response.
+//! Defers the acknowledgement of gRPC's bandwidth probe while a connection has only small calls.
 //!
-//! Go's gRPC client, and so etcd's, sends an HTTP/2 ping after each response, to choose the size of its receive window.
-//! Acknowledging each at once would double the packets of small calls. During a large transfer, which the probe is
-//! for, the next write follows immediately. Other pings are never deferred, and the order of bytes is kept.
+//! Go's gRPC client, and so etcd's, sends an HTTP/2 ping after a response, to choose the size of its receive window, and the
+//! next one once that is acknowledged. Prompt acknowledgements would double the packets of small calls. A large transfer,
+//! which the probe is for, releases the acknowledgement. Other pings are never deferred.
+//!
+//! Later frames overtake the acknowledgement, so it must be taken and inserted between two frames. The HTTP/2 library
+//! flushes only there.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,8 +20,10 @@ use tokio::time::{Sleep, sleep};
 const ACKNOWLEDGEMENT: &[u8] = &[0, 0, 8, 6, 1, 0, 0, 0, 0, 2, 4, 16, 16, 9, 14, 7, 7];
 /// Longest time for which it is deferred.
 const MAX_DELAY: Duration = Duration::from_millis(100);
+/// Bytes that may overtake it. The client enlarges its window only if about three times as many do.
+const MAX_OVERTAKING_BYTES: usize = 16 << 10;
 
-/// A connection that defers the acknowledgement of gRPC's bandwidth probe until its next write.
+/// A connection that defers the acknowledgement of gRPC's bandwidth probe.
 #[derive(Debug)]
 pub struct DeferredPing<I> {
     inner: I,
@@ -26,6 +31,10 @@ pub struct DeferredPing<I> {
     is_http2: Arc<AtomicBool>,
     /// Bytes of the acknowledgement that are not written yet.
     held: &'static [u8],
+    /// Bytes that may still overtake it; 0 once it is due.
+    allowance: usize,
+    /// Whether nothing has been written since the last flush.
+    is_between_frames: bool,
     /// Keeps running when the acknowledgement leaves early: setting a timer may wake another thread.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -33,7 +42,7 @@ pub struct DeferredPing<I> {
 impl<I: AsyncWrite + Unpin> DeferredPing<I> {
     /// Wraps a connection. Nothing is deferred while `is_http2` is false.
     pub fn new(inner: I, is_http2: Arc<AtomicBool>) -> Self {
-        Self { inner, is_http2, held: &[], timer: None }
+        Self { inner, is_http2, held: &[], allowance: 0, is_between_frames: false, timer: None }
     }
 
     /// Writes the held bytes and then as much of `bufs` as fits; returns how much of `bufs` that was.
@@ -74,16 +83,26 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for DeferredPing<I> {
         cx: &mut Context,
         bufs: &[IoSlice],
     ) -> Poll<io::Result<usize>> {
-        let is_acknowledgement = matches!(bufs, [only] if **only == *ACKNOWLEDGEMENT);
+        let is_acknowledgement =
+            self.is_between_frames && matches!(bufs, [only] if **only == *ACKNOWLEDGEMENT);
         if is_acknowledgement && self.held.is_empty() && self.is_http2.load(Ordering::Relaxed) {
-            self.held = ACKNOWLEDGEMENT;
+            (self.held, self.allowance) = (ACKNOWLEDGEMENT, MAX_OVERTAKING_BYTES);
             self.timer.get_or_insert_with(|| Box::pin(sleep(MAX_DELAY)));
             return Poll::Ready(Ok(ACKNOWLEDGEMENT.len()));
         }
-        match ready!(self.poll_write_held(cx, bufs))? {
-            0 => Pin::new(&mut self.inner).poll_write_vectored(cx, bufs),
-            written => Poll::Ready(Ok(written)),
+        let mut written = 0;
+        if self.is_between_frames
+            && bufs.iter().map(|buf| buf.len()).sum::<usize>() >= self.allowance
+        {
+            self.allowance = 0;
+            written = ready!(self.poll_write_held(cx, bufs))?;
         }
+        if written == 0 {
+            written = ready!(Pin::new(&mut self.inner).poll_write_vectored(cx, bufs))?;
+        }
+        self.allowance = self.allowance.saturating_sub(written);
+        self.is_between_frames = false;
+        Poll::Ready(Ok(written))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -91,15 +110,17 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for DeferredPing<I> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
-        self.timer.take_if(|timer| timer.as_mut().poll(cx).is_ready());
-        if self.timer.is_none() {
+        self.is_between_frames = true;
+        if self.timer.take_if(|timer| timer.as_mut().poll(cx).is_ready()).is_some() {
+            self.allowance = 0;
+        }
+        if self.allowance == 0 {
             ready!(self.poll_write_held(cx, &[]))?;
         }
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context) -> Poll<io::Result<()>> {
-        ready!(self.poll_write_held(cx, &[]))?;
         Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }
@@ -117,6 +138,7 @@ mod tests {
     ) -> (DeferredPing<DuplexStream>, DuplexStream) {
         let (near, far) = tokio::io::duplex(capacity);
         let mut near = DeferredPing::new(near, Arc::new(is_http2.into()));
+        near.flush().await.unwrap();
         near.write_all(ACKNOWLEDGEMENT).await.unwrap();
         near.flush().await.unwrap();
         (near, far)
@@ -128,15 +150,46 @@ mod tests {
         bytes
     }
 
+    /// Writes frames, each in its parts and then flushed. Returns all bytes that arrive.
+    async fn exchange(capacity: usize, frames: &[&[&[u8]]]) -> Vec<u8> {
+        let (mut near, mut far) = acknowledged(capacity, true).await;
+        let writing = async move {
+            for parts in frames {
+                for part in *parts {
+                    near.write_all(part).await?;
+                }
+                near.flush().await?;
+            }
+            Ok(())
+        };
+        let mut all = Vec::new();
+        tokio::try_join!(writing, far.read_to_end(&mut all)).unwrap();
+        all
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn the_acknowledgement_leaves_before_the_next_bytes() {
-        for capacity in [5, ACKNOWLEDGEMENT.len(), 20, 64] {
-            let (mut near, mut far) = acknowledged(capacity, true).await;
-            assert_eq!(received(&mut far), b"");
-            let mut all = [0; ACKNOWLEDGEMENT.len() + 8];
-            tokio::try_join!(near.write_all(b"response"), far.read_exact(&mut all)).unwrap();
-            assert_eq!(all[..], [ACKNOWLEDGEMENT, b"response"].concat());
+    async fn small_frames_overtake_the_acknowledgement_and_a_large_one_does_not() {
+        let large = &vec![7; MAX_OVERTAKING_BYTES][..];
+        for capacity in [5, ACKNOWLEDGEMENT.len(), 20, 1 << 20] {
+            let all = exchange(capacity, &[&[b"one"], &[b"two"], &[large], &[b"last"]]).await;
+            assert!(all == [b"onetwo", ACKNOWLEDGEMENT, large, b"last"].concat());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_acknowledgement_is_not_inserted_into_a_frame() {
+        let large = &vec![7; MAX_OVERTAKING_BYTES][..];
+        for capacity in [5, 1 << 20] {
+            let all = exchange(capacity, &[&[b"head", large, b"rest"]]).await;
+            assert!(all == [b"head", large, b"rest", ACKNOWLEDGEMENT].concat());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn its_bytes_within_a_frame_are_not_deferred() {
+        let large = &vec![7; MAX_OVERTAKING_BYTES][..];
+        let all = exchange(64, &[&[large], &[b"head", ACKNOWLEDGEMENT, b"rest"]]).await;
+        assert!(all == [ACKNOWLEDGEMENT, large, b"head", ACKNOWLEDGEMENT, b"rest"].concat());
     }
 
     #[tokio::test(start_paused = true)]
