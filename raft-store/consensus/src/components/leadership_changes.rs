@@ -26,6 +26,10 @@ pub(crate) async fn follow(components: Arc<Components>, publishers: Publishers) 
             let now = servers.borrow_and_update();
             let newest = raft.metrics().borrow_watched().current_term;
             publish(&components, &publishers, Leadership::new(&now, newest));
+            // Ticks start elections and heartbeats, and would be most of the work of an idle member that needs neither.
+            let mut nodes = now.membership_config.membership().nodes();
+            let is_alone = nodes.all(|(id, _)| *id == components.replica.id);
+            raft.runtime_config().tick(!(is_alone && now.state.is_leader()));
             if members.as_ref() != Some(&now.membership_config) {
                 members = Some(now.membership_config.clone());
                 components.peers.connect_to_members(now.membership_config.membership());

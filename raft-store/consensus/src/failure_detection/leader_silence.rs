@@ -103,8 +103,15 @@ impl SilentLeaderDetector {
                 }
                 next_investigation = Instant::now() + INVESTIGATION_DELAY;
             }
+            stop.guard(self.wait_while_leading()).await;
             next_check = Instant::now() + self.check_interval();
         }
+    }
+
+    /// A leader has nothing to check.
+    async fn wait_while_leading(&self) {
+        let mut leadership = self.replica.watch_leadership();
+        _ = leadership.wait_for(|now| now.leader != Some(self.replica.id)).await;
     }
 
     /// Time until the leader could be silent, if no message comes from now on.

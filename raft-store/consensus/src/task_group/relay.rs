@@ -119,7 +119,7 @@ fn open_event() -> io::Result<AsyncFd<EventFd>> {
     AsyncFd::with_interest(event, Interest::READABLE)
 }
 
-/// Wakes an idle thread of the runtime while a group isn't polled.
+/// Wakes an idle thread of the runtime while another works and the group isn't polled.
 ///
 /// Only one idle thread waits for sockets and timers. When it wakes and gets a task that takes long, such as a large
 /// entry to apply, the others sleep on, and no heartbeat would be sent or received.
@@ -127,8 +127,14 @@ fn watch(relay: &Weak<Relay>, runtime: &Handle) {
     loop {
         std::thread::park_timeout(WATCHDOG_INTERVAL);
         let Some(relay) = relay.upgrade() else { return };
-        if !relay.was_polled.swap(false, Ordering::Relaxed) {
+        if !relay.was_polled.swap(false, Ordering::Relaxed) && !is_idle(runtime) {
             runtime.spawn(async {});
         }
     }
+}
+
+/// Whether all threads of a runtime sleep. Each counts its changes between working and sleeping.
+fn is_idle(runtime: &Handle) -> bool {
+    let metrics = runtime.metrics();
+    (0..metrics.num_workers()).all(|worker| metrics.worker_park_unpark_count(worker) % 2 == 1)
 }

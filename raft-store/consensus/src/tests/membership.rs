@@ -1,5 +1,6 @@
 //! Members that are added, promoted and removed.
 
+use openraft::async_runtime::watch::WatchReceiver;
 use stdx::wait::until;
 
 use super::cluster::{Cluster, wait_until};
@@ -52,6 +53,22 @@ async fn learners_are_promoted_at_the_same_time() {
     let leader = cluster.handle(0);
     futures::future::join_all(ids.iter().map(|id| promote(leader, *id))).await;
     wait_until("all are voters", || leader.status().members.iter().all(|one| !one.learner)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_was_alone_sends_heartbeats_to_a_new_member() {
+    let mut cluster = Cluster::start(1).await;
+    let (new, member) = add_learner(&mut cluster).await;
+    cluster.start_member(new, Initial::Existing).await;
+    promote(cluster.handle(0), member.id).await;
+    cluster.wait_caught_up().await;
+    let metrics = cluster.handle(0).components.replica.raft.metrics();
+    let acknowledged = || metrics.borrow_watched().last_quorum_acked;
+    // More than the last commit can cause.
+    for _ in 0..5 {
+        let before = acknowledged();
+        wait_until("a heartbeat is answered", || acknowledged() != before).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
