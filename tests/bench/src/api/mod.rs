@@ -16,8 +16,10 @@ use crate::store::program;
 use load::{LOADS, Load, OBJECTS};
 use server::Server;
 
-/// Time of quiet before idle memory and idle processor time are measured.
+/// Time of quiet before idle memory is measured.
 const QUIET: Duration = Duration::from_secs(20);
+/// Its first part, in which servers finish their start. The rest gives the idle processor time.
+const SETTLING: Duration = Duration::from_secs(5);
 /// Clients, each with a connection of its own.
 const CLIENTS: usize = 4;
 /// Parts of a load, after each of which the other server has its turn: the machine's speed varies within seconds.
@@ -91,7 +93,7 @@ fn print(results: &[Results]) {
 
 async fn measure(servers: Vec<Server>) -> Result<Vec<Results>> {
     let mut results: Vec<Results> = servers.iter().map(|_| Results::default()).collect();
-    tokio::time::sleep(QUIET).await;
+    add_idle_processor_time(&servers, &mut results).await?;
     add_memory("memory, idle", &servers, &mut results)?;
     for load in LOADS {
         run_load(&servers, load, &mut results).await?;
@@ -106,6 +108,18 @@ async fn measure(servers: Vec<Server>) -> Result<Vec<Results>> {
         server.stop().await?;
     }
     Ok(results)
+}
+
+async fn add_idle_processor_time(servers: &[Server], results: &mut [Results]) -> Result<()> {
+    tokio::time::sleep(SETTLING).await;
+    let before = servers.iter().map(Server::usage).collect::<Result<Vec<_>>>()?;
+    let idle = QUIET.saturating_sub(SETTLING);
+    tokio::time::sleep(idle).await;
+    for ((server, before), results) in servers.iter().zip(before).zip(results) {
+        let used = server.usage()?.processor_micros - before.processor_micros;
+        results.add("an idle second, processor time", used as f64 / idle.as_secs_f64(), "µs");
+    }
+    Ok(())
 }
 
 fn add_memory(name: &str, servers: &[Server], results: &mut [Results]) -> Result<()> {

@@ -67,6 +67,7 @@ const MANY_READS: Load = Load {
 /// Measured loads. Reads depend on the puts before them.
 const LOADS: &[Load] = &[
     SINGLE_PUTS,
+    Load { name: "put, 4 clients", clients: 4, connections: 4, args: put!("1200") },
     Load { name: "put, 100 clients", clients: 100, connections: 10, args: put!("6000") },
     MANY_PUTS,
     Load { name: "put, 4000 clients", clients: 4000, connections: 100, args: put!("20000") },
