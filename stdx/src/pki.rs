@@ -5,8 +5,10 @@
 
 mod certificate;
 mod der;
+pub(crate) mod pair;
 
-pub use certificate::{Certificate, finish_write, issuer_index, split};
+pub use certificate::{Certificate, issuer_index, split};
+pub use pair::finish_write;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,

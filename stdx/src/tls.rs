@@ -186,8 +186,10 @@ fn identity(
     let files = vec![cert.to_owned(), key.to_owned()];
     let (cert, key) = (cert.to_owned(), key.to_owned());
     let load = move || {
-        let (cert, key) = (read(&cert)?, read(&key)?);
-        Ok(CertifiedKey::from_der(certificates(&cert)?, private_key(&key)?, &provider)?)
+        crate::pki::pair::load(&cert, || {
+            let (cert, key) = (read(&cert)?, read(&key)?);
+            Ok(CertifiedKey::from_der(certificates(&cert)?, private_key(&key)?, &provider)?)
+        })
     };
     Ok(ReloadingIdentity(Reload::new(files, load)?))
 }

@@ -1,8 +1,8 @@
 //! Parsed certificates: subject, names, usages and validity.
 
-use super::{Authority, CertSpec, Error, Issued, write_public, write_secret};
+use super::{Authority, CertSpec, Error};
 use jiff::{SignedDuration, Timestamp};
-use std::{net::IpAddr, path::Path};
+use std::net::IpAddr;
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, pem::Pem};
 
 /// Fields of an X.509 certificate.
@@ -147,36 +147,11 @@ impl Authority {
     }
 }
 
-impl Issued {
-    /// Writes certificate and key. A reader in between finds a pair that does not match and keeps the old one; after
-    /// a crash in between, [`finish_write`] completes the write.
-    pub fn write(&self, cert: &Path, key: &Path) -> std::io::Result<()> {
-        write_public(&pending(cert), self.cert_pem.as_bytes())?;
-        write_secret(key, self.key_pem.as_bytes())?;
-        std::fs::rename(pending(cert), cert)
-    }
-}
-
-/// Completes an interrupted [`Issued::write`]: installs the new certificate if its key is in place.
-pub fn finish_write(cert: &Path, key: &Path) -> std::io::Result<()> {
-    let Ok(new) = std::fs::read(pending(cert)) else { return Ok(()) };
-    let key = std::fs::read_to_string(key).unwrap_or_default();
-    // A certificate that does not match is incomplete or being written by another process: the next one replaces it.
-    if matches_key(&new, &key) { std::fs::rename(pending(cert), cert) } else { Ok(()) }
-}
-
 /// Whether a private key matches a certificate.
 pub(super) fn matches_key(cert_pem: &[u8], key_pem: &str) -> bool {
     let Ok(key) = rcgen::KeyPair::from_pem(key_pem) else { return false };
     let public = rcgen::PublicKeyData::subject_public_key_info(&key);
     parsed(cert_pem, |certificate| certificate.public_key().raw == public).unwrap_or(false)
-}
-
-/// Temporary path of a certificate until its key is written.
-fn pending(cert: &Path) -> std::path::PathBuf {
-    let mut name = cert.as_os_str().to_owned();
-    name.push(".next");
-    name.into()
 }
 
 #[cfg(test)]
@@ -215,22 +190,5 @@ mod tests {
         let issued = ours.issue(&spec()).expect("a certificate");
         assert!(ours.has_issued(issued.cert_pem.as_bytes()));
         assert!(!other.has_issued(issued.cert_pem.as_bytes()), "the same name, another key");
-    }
-
-    #[test]
-    fn an_interrupted_write_is_completed_or_dropped() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (cert, key) = (dir.path().join("a.crt"), dir.path().join("a.key"));
-        let authority = authority();
-        let new = || authority.issue(&spec()).expect("a certificate");
-        let (first, second) = (new(), new());
-        first.write(&cert, &key).expect("a writable directory");
-        write_public(&pending(&cert), second.cert_pem.as_bytes()).expect("a writable directory");
-        finish_write(&cert, &key).expect("a writable directory");
-        assert_eq!(std::fs::read_to_string(&cert).expect("the file"), first.cert_pem);
-        write_public(&pending(&cert), second.cert_pem.as_bytes()).expect("a writable directory");
-        write_secret(&key, second.key_pem.as_bytes()).expect("a writable directory");
-        finish_write(&cert, &key).expect("a writable directory");
-        assert_eq!(std::fs::read_to_string(&cert).expect("the file"), second.cert_pem);
     }
 }
