@@ -247,15 +247,7 @@ impl Cluster {
 
     /// Last lines of every host's log, to explain a failure.
     pub fn logs(&self) -> String {
-        let mut text = String::new();
-        let Ok(logs) = std::fs::read_dir(self.dir().join("logs")) else { return text };
-        for log in logs.flatten() {
-            let content = std::fs::read_to_string(log.path()).unwrap_or_default();
-            let lines: Vec<&str> = content.lines().collect();
-            let from = lines.len().saturating_sub(12);
-            text.push_str(&format!("--- {}\n{}\n", log.path().display(), lines[from..].join("\n")));
-        }
-        text
+        crate::logs::tails(&self.dir().join("logs"))
     }
 }
 

@@ -9,6 +9,7 @@ pub mod history;
 mod kubectl;
 pub mod linearizable;
 mod load;
+mod logs;
 mod memory;
 pub mod nemeses;
 pub mod registers;

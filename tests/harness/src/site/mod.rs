@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -163,6 +164,10 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let logs = crate::logs::tails(&self.dir.join("var/log/trireme"));
+            let _ = writeln!(std::io::stderr(), "{logs}");
+        }
         // Fails if the machine was killed before.
         let _ = self.kill();
     }

@@ -291,15 +291,7 @@ impl Members {
 
     /// Last lines of all members' logs.
     pub fn logs(&self) -> String {
-        let mut text = String::new();
-        for at in 0..self.members.len() {
-            let content = self.log(at);
-            let lines: Vec<&str> = content.lines().collect();
-            let from = lines.len().saturating_sub(12);
-            let path = self.log_file(at);
-            text.push_str(&format!("--- {}\n{}\n", path.display(), lines[from..].join("\n")));
-        }
-        text
+        (0..self.members.len()).map(|at| crate::logs::tail(&self.log_file(at))).collect()
     }
 
     /// Keeps the directory and prints the logs on drop, as after a panic.
