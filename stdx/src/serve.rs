@@ -7,6 +7,7 @@
 
 mod address;
 mod connection_limit;
+mod date;
 mod deferred_ping;
 mod protocol_timeout;
 mod write_coalescing;
@@ -192,8 +193,9 @@ async fn accept<L, S, F>(
         let (security, service) = (security.clone(), service.clone());
         let (draining, tracked) = (draining.child(), open_connections.token());
         crate::task::spawn("connection", async move {
-            let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, open::<L>(stream, security));
-            match handshake.await {
+            // In a box: the state of TLS is large, and would be part of this task for as long as it runs.
+            let handshake = Box::pin(open::<L>(stream, security));
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
                 Ok(Ok(Accepted::Plain(stream))) => {
                     let peer = PeerInfo { addr, is_secure: false, certs: Arc::default() };
                     connection(stream, peer, draining, service).await;
@@ -202,7 +204,7 @@ async fn accept<L, S, F>(
                     let certs = stream.get_ref().1.peer_certificates().unwrap_or_default();
                     let certs = certs.iter().map(|cert| cert.clone().into_owned()).collect();
                     let peer = PeerInfo { addr, is_secure: true, certs: Arc::new(certs) };
-                    connection(*stream, peer, draining, service).await;
+                    connection(stream, peer, draining, service).await;
                 }
                 Ok(Err(error)) => rejected(name, addr, &error),
                 Err(_) => tracing::debug!(name, ?addr, "TLS handshake timed out"),
@@ -263,6 +265,7 @@ where
     builder.http1().timer(TokioTimer::new()).header_read_timeout(REQUEST_HEAD_TIMEOUT);
     builder
         .http2()
+        .auto_date_header(false)
         .max_concurrent_streams(MAX_STREAMS)
         .initial_stream_window_size(WINDOW_SIZE)
         .initial_connection_window_size(WINDOW_SIZE)
@@ -283,8 +286,9 @@ where
         let response = Box::pin(service(peer.clone(), request));
         let one = pending.add();
         async move {
-            let response = response.await;
+            let mut response = response.await;
             drop(one);
+            date::add(response.headers_mut());
             Ok::<_, Infallible>(response)
         }
     });

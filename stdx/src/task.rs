@@ -10,15 +10,13 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    tokio::spawn(async move {
-        match AssertUnwindSafe(future).catch_unwind().await {
-            Ok(output) => output,
-            Err(panic) => {
-                tracing::error!(task = name, "task panicked");
-                std::panic::resume_unwind(panic)
-            }
-        }
-    })
+    // An `async` block would hold the future twice, and move it when it starts.
+    tokio::spawn(AssertUnwindSafe(future).catch_unwind().map(move |outcome| {
+        outcome.unwrap_or_else(|panic| {
+            tracing::error!(task = name, "task panicked");
+            std::panic::resume_unwind(panic)
+        })
+    }))
 }
 
 /// Runs blocking work without delaying other tasks: `block_in_place` on a multi-threaded runtime, a plain call

@@ -25,6 +25,9 @@ impl ReadBarrier {
     pub(crate) async fn wait(&self) -> Result<(), Error> {
         let index = self.consensus.read_index().await;
         let index = index.inspect_err(|_| metrics::increment(&self.failures))?;
+        if self.consensus.applied() >= index {
+            return Ok(());
+        }
         let applied = self.consensus.wait_applied(index);
         match tokio::time::timeout(consensus::PROPOSE_TIMEOUT, applied).await {
             Ok(applied) => Ok(applied?),
