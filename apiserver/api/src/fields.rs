@@ -38,7 +38,8 @@ pub fn find<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
     })
 }
 
-fn find_mut<'a>(object: &'a mut Value, path: &str) -> Option<&'a mut Value> {
+/// [`find`] for changes.
+pub fn find_mut<'a>(object: &'a mut Value, path: &str) -> Option<&'a mut Value> {
     if !path.starts_with('/') {
         return if path.is_empty() {
             Some(object)
@@ -208,8 +209,12 @@ pub fn push(object: &mut Value, path: &str, item: Value) {
 
 /// Removes a field and returns it.
 pub fn remove(object: &mut Value, path: &str) -> Option<Value> {
-    let (parent, key) = path.rsplit_once('/').unwrap_or(("", path));
-    find_mut(object, parent)?.as_object_mut()?.remove(&*unescaped(key))
+    let slash = path.bytes().rposition(|byte| byte == b'/');
+    let (parent, key) = slash.map_or(("", path), |at| (&path[..at], &path[at + 1..]));
+    let (map, key) = (find_mut(object, parent)?.as_object_mut()?, unescaped(key));
+    // Most fields that are removed are missing.
+    member(map, &key)?;
+    map.remove(&*key)
 }
 
 /// Copies a field from another object; removes it when it is missing there.

@@ -75,18 +75,18 @@ pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Bo
     let running = server.metrics.begin(&info);
     let limit = time_limit(&server, &info);
     let labels = Labels::new(&info, &server.kinds.load());
-    let headers = request.parts.headers.clone();
+    let form = error_form(&request.parts.headers);
     let is_head = request.parts.method == http::Method::HEAD;
     let span = tracing::info_span!("request", verb = info.verb_name(), path = info.path, audit_id);
     let trail = server.audit.as_ref();
     let trail = trail.map(|audit| audit::Trail::start(audit, &request, &info, &audit_id));
-    let inner = authenticated(server.clone(), request, info).instrument(span);
+    let inner = authenticated(server.clone(), request, info, form).instrument(span);
     let inner = AssertUnwindSafe(Box::pin(inner));
     let responding = async {
         match limit {
-            Ok(None) => guarded(inner.catch_unwind().await, &headers),
+            Ok(None) => guarded(inner.catch_unwind().await, form),
             Ok(Some(limit)) => match tokio::time::timeout(limit, inner.catch_unwind()).await {
-                Ok(outcome) => guarded(outcome, &headers),
+                Ok(outcome) => guarded(outcome, form),
                 Err(_) => timed_out(),
             },
             Err(status) => respond::failure(Form::default(), &status),
@@ -94,7 +94,9 @@ pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Bo
     };
     let mut response = audit::observe(trail, responding).await;
     let head = response.headers_mut();
-    if let Ok(value) = HeaderValue::from_str(&audit_id) {
+    if let Ok(mut value) = HeaderValue::try_from(audit_id) {
+        // Keeps it out of HTTP/2's table of headers, where it would displace those that repeat.
+        value.set_sensitive(true);
         head.insert(AUDIT_ID, value);
     }
     head.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
@@ -138,16 +140,13 @@ fn time_limit(server: &Server, info: &RequestInfo) -> Result<Option<Duration>, S
 /// Turns a panic into a 500 response.
 fn guarded(
     outcome: Result<Response<Body>, Box<dyn std::any::Any + Send>>,
-    headers: &HeaderMap,
+    form: Form,
 ) -> Response<Body> {
     outcome.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("unknown");
         tracing::error!(panic = text, "request handler panicked");
         audit::panicked(text);
-        let offer =
-            Offer { protobuf: true, yaml: true, metadata: true, tables: true, watch: false };
-        let form = offer.choose(headers, None).unwrap_or_default();
         let text = "This request caused apiserver to panic. Look in the logs for details.";
         respond::failure(form, &Status::internal(text))
     })
@@ -167,9 +166,9 @@ async fn authenticated(
     server: Arc<Server>,
     request: Incoming,
     info: RequestInfo,
+    form: Form,
 ) -> Response<Body> {
     let Incoming { mut parts, body, peer, identity } = request;
-    let form = error_form(&parts.headers);
     let user = match identity {
         Some(user) => Ok(user),
         None => server.access.authenticate(&parts, &peer).await,
@@ -181,7 +180,7 @@ async fn authenticated(
     };
     crate::access::impersonate::remove_headers(&mut parts.headers);
     let mut response = match user {
-        Ok(user) => admitted(server, Authenticated { parts, body, peer, user }, info).await,
+        Ok(user) => admitted(server, Authenticated { parts, body, peer, user }, info, form).await,
         Err(status) => {
             body::drain(body).await;
             respond::failure(form, &status)
@@ -228,22 +227,23 @@ async fn admitted(
     server: Arc<Server>,
     request: Authenticated,
     info: RequestInfo,
+    form: Form,
 ) -> Response<Body> {
     let Some(control) = &server.flow_control else {
         let Some(seat) = server.inflight.admit(&request.user, &info) else {
             body::drain(request.body).await;
             return endpoints::too_many_requests();
         };
-        let response = authorized(server, request, info).await;
+        let response = authorized(server, request, info, form).await;
         drop(seat);
         return response;
     };
     let Some(mut ticket) = control.admit(&request.user, &info).await else {
-        return authorized(server, request, info).await;
+        return authorized(server, request, info, form).await;
     };
     let mut response = match ticket.seat.take() {
         Some(seat) => {
-            let response = authorized(server, request, info).await;
+            let response = authorized(server, request, info, form).await;
             drop(seat);
             response
         }
@@ -261,8 +261,8 @@ async fn authorized(
     server: Arc<Server>,
     request: Authenticated,
     info: RequestInfo,
+    form: Form,
 ) -> Response<Body> {
-    let form = error_form(&request.parts.headers);
     if let Err(status) = server.access.authorize(&request.user, &info).await {
         body::drain(request.body).await;
         return respond::failure(form, &status);

@@ -77,20 +77,20 @@ fn remove_from_first(
 }
 
 fn remove_at(value: &mut Value, path: &str) {
-    let Some((key, rest)) = path.split_once('/') else {
-        value.as_object_mut().map(|map| map.remove(path));
+    let Some(end) = path.bytes().position(|byte| byte == b'/') else {
+        fields::remove(value, path);
         return;
     };
-    if key == "*" {
-        match value {
-            Value::Array(items) => items.iter_mut().for_each(|item| remove_at(item, rest)),
-            Value::Object(map) => map.values_mut().for_each(|item| remove_at(item, rest)),
-            _ => {}
+    let rest = &path[end + 1..];
+    match (&path[..end], value) {
+        ("*", Value::Array(items)) => items.iter_mut().for_each(|item| remove_at(item, rest)),
+        ("*", Value::Object(map)) => map.values_mut().for_each(|item| remove_at(item, rest)),
+        (key, value) => {
+            if let Some(child) = fields::find_mut(value, key) {
+                remove_at(child, rest);
+            }
         }
-        return;
     }
-    let Some(child) = value.get_mut(key) else { return };
-    remove_at(child, rest);
 }
 
 #[cfg(test)]

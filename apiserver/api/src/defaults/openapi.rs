@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::{
     facts::{Field, Node, Scalar, Ty},
-    fields::is_zero,
+    fields::{is_zero, member},
     quantity::Quantity,
 };
 
@@ -25,7 +25,7 @@ pub(super) fn set_defaults(ty: Ty<'_>, value: &mut Value, round: bool) {
                 let is_unset =
                     |found: &Value| found.is_null() || (is_zero(found) && !field.pointer);
                 if let Some(default) = &field.default
-                    && map.get(field.json.as_ref()).is_none_or(is_unset)
+                    && member(map, &field.json).is_none_or(is_unset)
                 {
                     map.insert(field.json.clone().into_owned(), default.clone());
                 }

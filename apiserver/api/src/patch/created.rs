@@ -62,9 +62,14 @@ impl<'a> Writer<'a> {
     fn open(&mut self, [prefix, rest]: [&str; 2]) {
         self.out.push(b'"');
         self.out.extend_from_slice(prefix.as_bytes());
-        let quote = self.out.len();
-        serde_json::to_writer(&mut self.out, rest).expect("a string can be written to memory");
-        self.out.remove(quote);
+        if rest.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\') {
+            self.out.extend_from_slice(rest.as_bytes());
+            self.out.push(b'"');
+        } else {
+            let quote = self.out.len();
+            serde_json::to_writer(&mut self.out, rest).expect("a string can be written to memory");
+            self.out.remove(quote);
+        }
         self.out.extend_from_slice(b":{");
     }
 

@@ -28,7 +28,8 @@ pub(crate) enum Committed {
 /// Object to write.
 pub(crate) struct Write<'a> {
     pub key: Bytes,
-    /// New object; `None` deletes it.
+    /// New object; `None` deletes it. Of an object to create, only the metadata may be left after any outcome
+    /// but [`Committed::Stored`] without bytes.
     pub new: Option<&'a mut Value>,
     /// Managed fields of the new object, if they are [apart](crate::managers) from it.
     pub entries: Option<&'a str>,
@@ -65,10 +66,15 @@ pub(crate) async fn commit(
     }
     let change = Change { new: new.as_deref_mut(), old, txn: &mut txn };
     ctx.kind.strategy.effects(ctx, change).await?;
-    let value = match new {
+    let value = match new.as_deref_mut() {
         Some(object) => Some(encode(ctx, object, entries).await?),
         None => None,
     };
+    let is_result = ctx.kind.converter.is_none() && !ctx.dry_run;
+    if let Some(Value::Object(fields)) = new.filter(|_| is_result && old.is_none()) {
+        // The next request gets this memory while it is still in the processor's cache.
+        fields.retain(|name, _| name == "metadata");
+    }
     match &value {
         Some(value) => {
             let lease = store_lease(call, ctx, old, lease).await?;
@@ -83,10 +89,7 @@ pub(crate) async fn commit(
     match outcome {
         Outcome::Committed(revision) => {
             call.footprint.set_written();
-            Ok(Committed::Stored {
-                revision,
-                value: value.filter(|_| ctx.kind.converter.is_none()),
-            })
+            Ok(Committed::Stored { revision, value: value.filter(|_| is_result) })
         }
         Outcome::Failed(current) => {
             let holds = |at: usize| match &txn.compares[at] {

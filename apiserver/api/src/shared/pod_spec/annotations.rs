@@ -92,7 +92,10 @@ fn app_armor(spec: &Value, container: &str, profile: &str, path: &Path<'_>, erro
 /// the spec.
 pub(crate) fn validate_profiles_agree(pod: &Value, path: &Path<'_>, errors: &mut Errors) {
     let (spec, annotations) = (get(pod, "spec"), get(pod, "/metadata/annotations"));
-    if annotations.is_null() {
+    let is_profile = |key: &String| {
+        key == POD_SECCOMP || key.starts_with(SECCOMP_PREFIX) || key.starts_with(APP_ARMOR_PREFIX)
+    };
+    if !annotations.as_object().is_some_and(|all| all.keys().any(is_profile)) {
         return;
     }
     let (seccomp, app_armor) =
