@@ -27,9 +27,9 @@ pub(crate) struct Predicate {
     /// A selector names fields other than name and namespace, so that objects must be parsed whole.
     deep: bool,
     /// JSON text that every selected object contains. Most other objects are excluded by it without being parsed.
-    texts: Vec<Finder<'static>>,
+    texts: Box<[Finder<'static>]>,
     /// Requirements that an index may serve, the most selective first.
-    terms: Vec<Term>,
+    terms: Box<[Term]>,
 }
 
 impl Predicate {
@@ -47,7 +47,8 @@ impl Predicate {
         }
         let texts = texts(options.labels.as_ref(), options.fields.as_ref());
         // A conversion webhook may change labels.
-        let terms = if kind.has_conversion_webhook() { Vec::new() } else { terms(&rules, options) };
+        let terms =
+            if kind.has_conversion_webhook() { Box::default() } else { terms(&rules, options) };
         Ok(Self {
             terms,
             field_label: rules.field_label,
@@ -143,9 +144,9 @@ impl Predicate {
             fields.paths().eq(["metadata.name"]) && fields.exact("metadata.name").is_some()
         });
         if only && self.labels.is_none() {
-            Self { fields: None, texts: Vec::new(), terms: Vec::new(), ..self }
+            Self { fields: None, texts: Box::default(), terms: Box::default(), ..self }
         } else {
-            Self { terms: Vec::new(), ..self }
+            Self { terms: Box::default(), ..self }
         }
     }
 
@@ -155,7 +156,7 @@ impl Predicate {
     }
 }
 
-fn terms(rules: &Rules, options: &ListOptions) -> Vec<Term> {
+fn terms(rules: &Rules, options: &ListOptions) -> Box<[Term]> {
     let field = rules
         .indexed_field
         .and_then(|path| Some((Attribute::Field(path), options.fields.as_ref()?.exact(path)?)));
@@ -166,7 +167,7 @@ fn terms(rules: &Rules, options: &ListOptions) -> Vec<Term> {
 }
 
 /// Texts of the stored JSON that all objects contain which the selectors select.
-fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Vec<Finder<'static>> {
+fn texts(labels: Option<&Labels>, fields: Option<&Fields>) -> Box<[Finder<'static>]> {
     let label = |(key, value): (&str, &str)| format!("{}:{}", Value::from(key), Value::from(value));
     let labels = labels.into_iter().flat_map(Labels::exact).map(label);
     let fields = fields.into_iter().flat_map(Fields::exact_terms).filter_map(|(_, value)| {

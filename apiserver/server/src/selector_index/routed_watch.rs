@@ -5,6 +5,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{Stream as _, StreamExt as _};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
@@ -58,7 +59,7 @@ impl Watch for RoutedWatch {
                 return Some(batch);
             }
             if let Some(subscription) = &mut self.subscription
-                && let Some((revision, mut events)) = subscription.events.recv().await
+                && let Some((revision, mut events)) = subscription.events.next().await
             {
                 events.retain(|event| event.revision > self.delivered);
                 if events.is_empty() {
@@ -84,6 +85,7 @@ impl Watch for RoutedWatch {
         let Subscription { events, reached, .. } = self.subscription.as_ref()?;
         // In this order: the index queues events, or drops the subscription, before it advances.
         let reached = reached.load(Ordering::Acquire);
-        (events.is_empty() && !events.is_closed()).then_some(reached.max(self.delivered))
+        let is_empty_and_open = events.size_hint() == (0, None);
+        is_empty_and_open.then_some(reached.max(self.delivered))
     }
 }

@@ -1,6 +1,7 @@
 //! The task that owns one index.
 
 use bytes::Bytes;
+use futures::channel::mpsc as queue;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ pub(super) struct Index {
 pub(super) struct Subscription {
     /// Revision after which `events` is complete.
     pub(super) since: oneshot::Receiver<i64>,
-    /// Events, each batch with the revision that it completes.
-    pub(super) events: mpsc::Receiver<(i64, Vec<Event>)>,
+    /// Events, each batch with the revision that it completes. Tokio's channel would take 1.5 kB while it is empty.
+    pub(super) events: queue::Receiver<(i64, Vec<Event>)>,
     /// Revision up to which all events were queued.
     pub(super) reached: Arc<AtomicI64>,
 }
@@ -59,7 +60,7 @@ struct Query {
 
 struct Subscriber {
     keys: Range<Bytes>,
-    events: mpsc::Sender<(i64, Vec<Event>)>,
+    events: queue::Sender<(i64, Vec<Event>)>,
 }
 
 impl Index {
@@ -69,7 +70,7 @@ impl Index {
         attribute: &Attribute,
         shutdown: Shutdown,
     ) -> Self {
-        let (requests, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        let (requests, received) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let reached = Arc::<AtomicI64>::default();
         let state = State {
             finder: ValueFinder::new(attribute),
@@ -78,7 +79,7 @@ impl Index {
             reached: reached.clone(),
         };
         stdx::task::spawn("selector index", async move {
-            if let Some(Err(error)) = shutdown.guard(state.run(storage, prefix, queue)).await {
+            if let Some(Err(error)) = shutdown.guard(state.run(storage, prefix, received)).await {
                 tracing::debug!(%error, "selector index ended");
             }
         });
@@ -104,7 +105,7 @@ impl Index {
 
     /// Subscribes to the events of a value; `None` if the index has ended.
     pub(super) async fn subscribe(&self, value: &str, keys: Range<Bytes>) -> Option<Subscription> {
-        let (sender, events) = mpsc::channel(MAX_QUEUED_BATCHES);
+        let (sender, events) = queue::channel(MAX_QUEUED_BATCHES);
         let (started, since) = oneshot::channel();
         let subscriber = Subscriber { keys, events: sender };
         let request = Request::Subscribe { value: value.into(), subscriber, since: started };
@@ -145,7 +146,9 @@ impl State {
                     match request {
                         Some(Request::Query(query)) => queries.push(query),
                         Some(Request::Subscribe { value, subscriber, since }) => {
-                            self.subscribers.entry(value).or_default().push(subscriber);
+                            // Most values have one watch.
+                            let one = || Vec::with_capacity(1);
+                            self.subscribers.entry(value).or_insert_with(one).push(subscriber);
                             _ = since.send(self.reached());
                         }
                         None => break,
@@ -220,7 +223,7 @@ impl State {
         }
         for (value, events) in routed {
             let Some(subscribers) = self.subscribers.get_mut(value) else { continue };
-            subscribers.retain(|subscriber| {
+            subscribers.retain_mut(|subscriber| {
                 let own = events.iter().filter(|event| subscriber.keys.contains(&event.key));
                 let own: Vec<Event> = own.map(|event| (*event).clone()).collect();
                 own.is_empty() || subscriber.events.try_send((revision, own)).is_ok()

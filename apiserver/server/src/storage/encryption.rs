@@ -322,10 +322,10 @@ async fn open_events(
     for event in events {
         let mut event = event.clone();
         if let Some(value) = event.value.take() {
-            event.value = Some(Box::pin(open(storage, rules, &event.key, value)).await?);
+            event.value = Some(open(storage, rules, &event.key, value).await?);
         }
         if let Some((value, revision)) = event.previous.take() {
-            let opened = Box::pin(open(storage, rules, &event.key, value)).await?;
+            let opened = open(storage, rules, &event.key, value).await?;
             event.previous = Some((opened, revision));
         }
         opened.push(event);
@@ -346,8 +346,9 @@ impl Watch for Cursor {
         };
         let opened = match &self.encrypted {
             Some(Batch::Events { revision, events }) if !events.iter().all(is_plain) => {
+                // In a box: a watch waits for most of its life, and would keep the memory.
                 // An error ends the watch like a compaction: the client lists again and gets the error.
-                let opened = open_events(&*self.storage, &rules, events).await;
+                let opened = Box::pin(open_events(&*self.storage, &rules, events)).await;
                 Some(opened.map_or(Batch::Compacted, |events| Batch::Events {
                     revision: *revision,
                     events,
