@@ -218,6 +218,17 @@ async fn a_node_reports_the_status_of_a_pod_that_is_unbound_on_a_lagging_replica
 }
 
 #[tokio::test]
+async fn a_pod_that_is_unbound_on_a_lagging_replica_keeps_its_grace_period() {
+    let (ahead, behind, _) = replicas().await;
+    behind.create(PODS, pod("p")).await;
+    let binding = json!({"metadata": {"name": "p"}, "target": {"name": "own"}});
+    ahead.create(&format!("{PODS}/p/binding"), binding).await;
+    behind.admin(&format!("DELETE {PODS}/p"), None).await;
+    let (_, pod) = ahead.admin(&format!("GET {PODS}/p"), None).await;
+    assert_eq!(pod["metadata"]["deletionGracePeriodSeconds"], 30, "{pod}");
+}
+
+#[tokio::test]
 async fn a_lease_taken_before_the_first_session_is_bound_to_it() {
     let (ahead, behind, lagging) = replicas().await;
     tokio::time::pause();
