@@ -177,7 +177,6 @@ async fn create_pods(client: &Client, nodes: usize, started: &AtomicUsize) -> Re
             json!({"metadata": {"name": format!("pod-{number}"), "labels": labels}, "spec": spec});
         crate::api::server::send(client, Method::POST, path, "application/json", pod.to_string())
             .await
-            .map(drop)
     })
     .await?;
     while started.load(Ordering::Relaxed) < nodes * PODS {

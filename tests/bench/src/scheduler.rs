@@ -240,7 +240,7 @@ async fn create_pods(client: &Client, workload: &Workload, nodes: usize) -> Resu
             spec["nodeName"] = fake_nodes::name(number % nodes).into();
         }
         let pod = json!({"metadata": {"name": format!("pod-{number}"), "labels": labels()}, "spec": spec});
-        send(client, Method::POST, PODS, json, pod.to_string()).await.map(drop)
+        send(client, Method::POST, PODS, json, pod.to_string()).await
     })
     .await
 }

@@ -51,7 +51,7 @@ pub(super) async fn measure(server: Server) -> Result<Results> {
         stored = size;
         for (name, query, encoding) in LISTS {
             let path = format!("{PODS}{query}");
-            let list = async || send(&client, Method::GET, &path, encoding, "").await.map(drop);
+            let list = async || send(&client, Method::GET, &path, encoding, "").await;
             for (which, time) in [("first", Duration::ZERO), ("repeated", REPEAT)] {
                 let millis = processor_millis(&server, time, list).await?;
                 results.add(&format!("{size} Pods, {name}, {which}, processor time"), millis, "ms");

@@ -1,18 +1,14 @@
 //! Requests of the comparison.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use client::Client;
-use http::{Method, Request};
-use http_body_util::BodyExt as _;
+use http::Method;
 use serde_json::json;
-use tokio::sync::mpsc::UnboundedSender;
 
-use super::server::send;
+use super::server::{receive, send};
 
 /// Pods and ConfigMaps that are created.
 pub(crate) const OBJECTS: usize = 3000;
-/// Changes of a Pod that all watches see.
-pub(crate) const EVENTS: usize = 50;
 
 pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
 pub(super) const STRATEGIC: &str = "application/strategic-merge-patch+json";
@@ -34,7 +30,7 @@ enum Kind {
     Apply,
     Update,
     Delete,
-    /// Creation, binding, status, graceful and final deletion.
+    /// Creation, binding, status, a read, graceful and final deletion.
     LifeCycle,
 }
 
@@ -118,11 +114,16 @@ async fn life_cycle(client: &Client, number: usize) -> Result<()> {
     let binding = json!({"metadata": {"name": pod["metadata"]["name"]}, "target": {"name": node}});
     send(client, Method::POST, &format!("{one}/binding"), json, binding.to_string()).await?;
     let status = format!("{one}/status");
-    send(client, Method::PATCH, &status, STRATEGIC, running(number).to_string()).await?;
+    let (patch, mut text) = (running(number).to_string().into(), Vec::new());
+    receive(client, Method::PATCH, &status, STRATEGIC, patch, |part| text.extend(part)).await?;
+    // kube-apiserver deletes a Pod without its grace period if its cache has not seen the binding. This read waits for it.
+    let patched: serde_json::Value = serde_json::from_slice(&text)?;
+    let version = patched["metadata"]["resourceVersion"].as_str().context("no resourceVersion")?;
+    send(client, Method::GET, &format!("{one}?resourceVersion={version}"), "", "").await?;
     send(client, Method::DELETE, &one, json, "").await?;
     send(client, Method::PATCH, &status, STRATEGIC, r#"{"status": {"phase": "Succeeded"}}"#)
         .await?;
-    send(client, Method::DELETE, &one, json, r#"{"gracePeriodSeconds": 0}"#).await.map(drop)
+    send(client, Method::DELETE, &one, json, r#"{"gracePeriodSeconds": 0}"#).await
 }
 
 /// A Pod as Deployments create it.
@@ -172,27 +173,4 @@ pub(super) fn running(number: usize) -> serde_json::Value {
             "state": {"running": {"startedAt": time}},
         }],
     }})
-}
-
-/// Watches all Pods from now on: one message when it has begun, one for each event.
-pub(crate) async fn watch(client: &Client, events: &UnboundedSender<()>) -> Result<()> {
-    let path = format!("{PODS}?watch=true&allowWatchBookmarks=false");
-    let path = format!("{path}&fieldSelector=metadata.name%3Dpod-{}", OBJECTS - 1);
-    let response = client.call(Request::get(path).body(bytes::Bytes::new())?).await?;
-    let mut body = response.into_body();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| anyhow::anyhow!("a watch: {error}"))?;
-        let lines = frame.data_ref().map_or(0, |data| data.iter().filter(|b| **b == b'\n').count());
-        for _ in 0..lines {
-            events.send(())?;
-        }
-    }
-    Ok(())
-}
-
-/// Changes the Pod that is watched.
-pub(crate) async fn touch(client: &Client, number: usize) -> Result<()> {
-    let path = format!("{PODS}/pod-{}", OBJECTS - 1);
-    let body = json!({"metadata": {"annotations": {"number": number.to_string()}}}).to_string();
-    send(client, Method::PATCH, &path, "application/merge-patch+json", body).await.map(drop)
 }

@@ -4,17 +4,19 @@
 mod lists;
 mod load;
 pub(crate) mod server;
+mod watches;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result};
 use client::Client;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use tokio::{sync::mpsc::UnboundedReceiver, task::JoinSet};
+use tokio::task::JoinSet;
 
 use crate::store::program;
 use load::{LOADS, Load, OBJECTS};
 use server::Server;
+use watches::WATCHES;
 
 /// Time of quiet before idle memory is measured.
 const QUIET: Duration = Duration::from_secs(20);
@@ -24,8 +26,6 @@ const SETTLING: Duration = Duration::from_secs(5);
 const CLIENTS: usize = 4;
 /// Parts of a load, after each of which the other server has its turn: the machine's speed varies within seconds.
 const TURNS: usize = 10;
-/// Numbers of watches of one Pod.
-const WATCHES: [usize; 2] = [1000, 10_000];
 
 /// Results of one server.
 #[derive(Default)]
@@ -37,9 +37,19 @@ struct Results {
 /// Runs the benchmark and prints its table.
 pub(crate) async fn run() -> Result<()> {
     let root = tempfile::TempDir::with_prefix("trireme-bench-")?;
-    let mut servers = vec![ours(root.path()).await?];
-    servers.extend(theirs(root.path()).await?);
-    print(&measure(servers).await?);
+    let mut results = measure(both(root.path()).await?).await?;
+    for (number, watches) in WATCHES.iter().enumerate() {
+        // On new servers: watches would fit into the memory that earlier loads have freed.
+        let servers = both(&root.path().join(format!("watches-{number}"))).await?;
+        tokio::time::sleep(SETTLING).await;
+        for (server, results) in servers.into_iter().zip(&mut results) {
+            let cost = watches.measure(&server).await.context(server.name)?;
+            results.add(&format!("memory of one of {watches}"), cost.bytes / 1e3, "kB");
+            results.add(&format!("an event for one of {watches}"), cost.event_micros, "µs");
+            server.stop().await?;
+        }
+    }
+    print(&results);
     Ok(())
 }
 
@@ -65,8 +75,16 @@ pub(crate) async fn train() -> Result<()> {
     for _ in 0..3 {
         server::send(&clients[0], http::Method::GET, load::PODS, "table", "").await?;
     }
-    watches(&server, WATCHES[0], &mut Results::default()).await?;
+    for watches in &WATCHES[..2] {
+        watches.measure(&server).await?;
+    }
     server.stop().await
+}
+
+async fn both(root: &Path) -> Result<Vec<Server>> {
+    let mut servers = vec![ours(root).await?];
+    servers.extend(theirs(root).await?);
+    Ok(servers)
 }
 
 async fn ours(root: &Path) -> Result<Server> {
@@ -101,10 +119,7 @@ async fn measure(servers: Vec<Server>) -> Result<Vec<Results>> {
             add_memory(&format!("memory with {OBJECTS} Pods"), &servers, &mut results)?;
         }
     }
-    for (server, results) in servers.into_iter().zip(&mut results) {
-        for count in WATCHES {
-            watches(&server, count, results).await?;
-        }
+    for server in servers {
         server.stop().await?;
     }
     Ok(results)
@@ -137,10 +152,10 @@ async fn run_load(servers: &[Server], load: &'static Load, results: &mut [Result
         runs.push((clients, server.usage()?, Duration::ZERO));
     }
     for turn in 0..TURNS {
-        for (clients, _, took) in &mut runs {
+        for (server, (clients, _, took)) in servers.iter().zip(&mut runs) {
             let began = Instant::now();
             let numbers = load.count * turn / TURNS..load.count * (turn + 1) / TURNS;
-            send_all(clients, load, numbers).await?;
+            send_all(clients, load, numbers).await.context(server.name)?;
             *took += began.elapsed();
         }
     }
@@ -166,57 +181,6 @@ async fn send_all(clients: &[Client], load: &'static Load, numbers: Range<usize>
         });
     }
     senders.join_all().await.into_iter().collect()
-}
-
-/// Memory of a watch, and the processor time of an event for each.
-async fn watches(server: &Server, count: usize, results: &mut Results) -> Result<()> {
-    let before = server.usage()?;
-    let (events, mut received) = tokio::sync::mpsc::unbounded_channel();
-    let mut readers = JoinSet::new();
-    // Servers limit the streams of a connection to a hundred.
-    for _ in 0..count / 50 {
-        let client = server.client()?;
-        for _ in 0..50 {
-            let (client, events) = (client.clone(), events.clone());
-            readers.spawn(async move { load::watch(&client, &events).await });
-        }
-        // Otherwise the figure would include the memory of thousands of simultaneous requests.
-        receive(50, &mut received, &mut readers).await?;
-    }
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    let watching = server.usage()?;
-    let memory = watching.memory.saturating_sub(before.memory) as f64 / 1e3 / count as f64;
-    results.add(&format!("memory of a watch, of {count}"), memory, "kB");
-    let client = server.client()?;
-    for number in 0..load::EVENTS {
-        load::touch(&client, number).await?;
-        // kube-apiserver ends watches that fall behind.
-        receive(count, &mut received, &mut readers).await?;
-    }
-    let used = server.usage()?.processor_micros - watching.processor_micros;
-    let each = used as f64 / (load::EVENTS * count) as f64;
-    results.add(&format!("an event for one of {count} watches, processor time"), each, "µs");
-    readers.shutdown().await;
-    Ok(())
-}
-
-/// Waits for a number of events; fails if a watch ends.
-async fn receive(
-    count: usize,
-    events: &mut UnboundedReceiver<()>,
-    readers: &mut JoinSet<Result<()>>,
-) -> Result<()> {
-    for _ in 0..count {
-        tokio::select! {
-            biased;
-            _ = events.recv() => {}
-            Some(ended) = readers.join_next() => {
-                ended??;
-                bail!("the server has ended a watch");
-            }
-        }
-    }
-    Ok(())
 }
 
 impl Results {

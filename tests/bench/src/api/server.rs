@@ -23,6 +23,8 @@ const TOKEN: &str = "bench-token";
 
 /// A running server; dropping it kills its processes.
 pub(crate) struct Server {
+    /// Name in errors.
+    pub(crate) name: &'static str,
     processes: Vec<Child>,
     port: u16,
     /// Port of the store's clients.
@@ -37,8 +39,9 @@ impl Server {
         // Under this name it creates its certificate.
         command.arg0("kube-apiserver").arg("--data-dir=data").args(flags);
         command.args(store_flags(client, peer));
-        let processes = vec![start(command.args(api_flags(dir, api)?), dir, "trireme")?];
-        Self { processes, port: api, store_port: client }.ready(dir).await
+        let name = "trireme";
+        let processes = vec![start(command.args(api_flags(dir, api)?), dir, name)?];
+        Self { name, processes, port: api, store_port: client }.ready(dir).await
     }
 
     /// Starts etcd and kube-apiserver.
@@ -49,9 +52,9 @@ impl Server {
         let mut server = Command::new(kube_apiserver);
         server.arg(format!("--etcd-servers=http://127.0.0.1:{client}"));
         server.args(api_flags(dir, api)?);
-        let processes =
-            vec![start(&mut etcd, dir, "etcd")?, start(&mut server, dir, "kube-apiserver")?];
-        Self { processes, port: api, store_port: client }.ready(dir).await
+        let name = "kube-apiserver";
+        let processes = vec![start(&mut etcd, dir, "etcd")?, start(&mut server, dir, name)?];
+        Self { name, processes, port: api, store_port: client }.ready(dir).await
     }
 
     async fn ready(mut self, dir: &Path) -> Result<Self> {
@@ -121,7 +124,19 @@ pub(crate) async fn send(
     path: &str,
     media_type: &str,
     body: impl Into<Bytes>,
-) -> Result<usize> {
+) -> Result<()> {
+    receive(client, method, path, media_type, body.into(), |_| ()).await
+}
+
+/// As [`send`], and hands each part of the response's body to `read`.
+pub(crate) async fn receive(
+    client: &Client,
+    method: Method,
+    path: &str,
+    media_type: &str,
+    body: Bytes,
+    mut read: impl FnMut(&[u8]),
+) -> Result<()> {
     let request = Request::builder().method(method).uri(path);
     let request = match media_type {
         "" => request,
@@ -131,7 +146,7 @@ pub(crate) async fn send(
         "table" => request.header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io"),
         _ => request.header("content-type", media_type),
     };
-    let response = client.call(request.body(body.into())?).await?;
+    let response = client.call(request.body(body)?).await?;
     let status = response.status();
     let failed = |error| anyhow::anyhow!("{path}: {error}");
     let mut body = response.into_body();
@@ -139,11 +154,12 @@ pub(crate) async fn send(
         let text = body.collect().await.map_err(failed)?.to_bytes();
         bail!("{path}: {status}: {}", String::from_utf8_lossy(&text));
     }
-    let mut bytes = 0;
     while let Some(frame) = body.frame().await {
-        bytes += frame.map_err(failed)?.data_ref().map_or(0, Bytes::len);
+        if let Some(data) = frame.map_err(failed)?.data_ref() {
+            read(data);
+        }
     }
-    Ok(bytes)
+    Ok(())
 }
 
 fn ports() -> Result<[u16; 3]> {
