@@ -63,6 +63,12 @@ const MANY_READS: Load = Load {
     connections: 100,
     args: &["range", "foo", "--total=20000"],
 };
+const MANY_SERIALIZABLE_READS: Load = Load {
+    name: "range, serializable, 1000 clients",
+    clients: 1000,
+    connections: 100,
+    args: &["range", "foo", "--consistency=s", "--total=20000"],
+};
 
 /// Measured loads. Reads depend on the puts before them.
 const LOADS: &[Load] = &[
@@ -84,12 +90,7 @@ const LOADS: &[Load] = &[
         connections: 10,
         args: &["range", "foo", "--consistency=s", "--total=20000"],
     },
-    Load {
-        name: "range, serializable, 1000 clients",
-        clients: 1000,
-        connections: 100,
-        args: &["range", "foo", "--consistency=s", "--total=20000"],
-    },
+    MANY_SERIALIZABLE_READS,
     Load {
         name: "lease keep-alive, 100 clients",
         clients: 100,
@@ -161,7 +162,7 @@ pub(crate) async fn run() -> Result<()> {
 pub(crate) async fn run_floor() -> Result<()> {
     let (tools, root) = (tools()?, tempfile::TempDir::with_prefix("trireme-bench-")?);
     let rivals = [&Rival::trireme(), &Rival::floor()?, &Rival::etcd(&tools)];
-    let loads = [SINGLE_PUTS, MANY_PUTS, MANY_READS];
+    let loads = [SINGLE_PUTS, MANY_PUTS, MANY_READS, MANY_SERIALIZABLE_READS];
     let Results { runs, .. } = compare(&tools, &rivals, &loads, FLOOR_ROUNDS, root.path()).await?;
     for name in ["trireme", "floor"] {
         println!("-- {name}");
