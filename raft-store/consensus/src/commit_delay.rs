@@ -38,11 +38,13 @@ const MIN_EXPECTED: usize = 3;
 /// Up to this number, all expected proposals are awaited.
 const SMALL_GROUP: usize = 8;
 /// Size of a group from which a larger one saves too little.
-const FULL_GROUP: usize = 32;
+const FULL_GROUP: usize = 64;
 /// Longest delay as a multiple of an fsync's duration: about the time of a whole write.
 const DELAY_FSYNCS: u32 = 4;
-/// Longest delay with any disk.
+/// Longest delay with any disk, unless there is a crowd.
 const MAX_DELAY: Duration = Duration::from_millis(1);
+/// Number of expected proposals from which the delay is doubled: they wait longer than that for each other anyway.
+const CROWD: usize = 64;
 
 /// Creates the two ends of a queue of proposals.
 pub(crate) fn queue<T>(timer: PreciseTimer) -> (Queue<T>, Groups<T>) {
@@ -91,8 +93,8 @@ impl<T> Groups<T> {
         if self.receiver.recv_many(&mut group, MAX_QUEUED).await == 0 {
             return None;
         }
-        let timer = &mut self.timer;
-        let mut delay = pin!(async move { timer.sleep(delay(fsync())).await });
+        let (timer, expected) = (&mut self.timer, self.expected);
+        let mut delay = pin!(async move { timer.sleep(delay(fsync(), expected)).await });
         let mut seen = 0;
         loop {
             seen = self.in_progress.load(Ordering::Relaxed).max(seen);
@@ -122,8 +124,9 @@ fn wanted(expected: usize) -> usize {
 }
 
 /// Longest time for which a group is held.
-fn delay(fsync: Duration) -> Duration {
-    (fsync * DELAY_FSYNCS).min(MAX_DELAY)
+fn delay(fsync: Duration, expected: usize) -> Duration {
+    let delay = (fsync * DELAY_FSYNCS).min(MAX_DELAY);
+    if expected >= CROWD { delay * 2 } else { delay }
 }
 
 #[cfg(test)]
@@ -181,8 +184,8 @@ mod tests {
     async fn the_clients_that_remain_wait_for_the_others_once() {
         let (queue, mut groups) = virtual_queue();
         pass(&queue, &mut groups, 100).await;
-        for count in [5, 1] {
-            assert_eq!(pass(&queue, &mut groups, count).await, MAX_DELAY);
+        for (count, held) in [(5, MAX_DELAY * 2), (1, MAX_DELAY)] {
+            assert_eq!(pass(&queue, &mut groups, count).await, held);
             assert_eq!(pass(&queue, &mut groups, count).await, Duration::ZERO);
         }
     }
@@ -204,6 +207,6 @@ mod tests {
 
     #[test]
     fn a_faster_disk_shortens_the_delay() {
-        assert_eq!(delay(Duration::from_micros(50)), Duration::from_micros(200));
+        assert_eq!(delay(Duration::from_micros(50), 4), Duration::from_micros(200));
     }
 }
