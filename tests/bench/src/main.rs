@@ -21,7 +21,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 11] = [
+const BENCHES: [(&str, &str); 12] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -39,6 +39,7 @@ const BENCHES: [(&str, &str); 11] = [
     ),
     ("store", "the store compared with etcd, loaded by etcd's benchmark"),
     ("floor", "the store and a mock without Raft and state, both compared with etcd"),
+    ("followers", "linearizable reads at the leader alone and with followers, compared with etcd"),
 ];
 
 /// Whether Kubernetes' programs are left out.
@@ -74,6 +75,7 @@ async fn main() -> Result<()> {
             "images" => images::run().await?,
             "node-loss" => node_loss::run().await?,
             "floor" => store::run_floor().await?,
+            "followers" => store::followers::run().await?,
             _ => store::run().await?,
         }
     }

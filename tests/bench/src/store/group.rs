@@ -1,6 +1,6 @@
 //! Three members of a store under comparison, which are frozen while the other store is measured.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use harness::store::{Isolation, MEMBERS, Members, Program};
 use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
 use std::path::Path;
@@ -50,6 +50,13 @@ impl Group {
     /// Comma-separated client URLs.
     pub(crate) fn endpoints(&self) -> String {
         (0..MEMBERS).map(|at| self.0.client_url(at)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Comma-separated client URLs of the leader and some followers.
+    pub(crate) async fn leader_with(&self, followers: usize) -> Result<String> {
+        let leader = self.0.leader().await.context("the members have no leader")?;
+        let urls = (leader..=leader + followers).map(|at| self.0.client_url(at % MEMBERS));
+        Ok(urls.collect::<Vec<_>>().join(","))
     }
 
     /// Freezes all members.

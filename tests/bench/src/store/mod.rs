@@ -5,6 +5,7 @@
 //! Members and load generator share the processors of this machine, so every figure includes the load generator's CPU
 //! time.
 
+pub(crate) mod followers;
 pub(crate) mod group;
 mod stream;
 pub(crate) mod training;
@@ -228,7 +229,7 @@ async fn compare(
         for (at, load) in loads.iter().enumerate() {
             for (name, group) in groups.iter().cycle().skip(at + round).take(groups.len()) {
                 group.resume().await?;
-                let figures = drive(tools, group, load).await;
+                let figures = drive(tools, group, &group.endpoints(), load).await;
                 let figures = figures.with_context(|| format!("{} on {name}", load.name))?;
                 group.pause()?;
                 results.runs.entry((at, *name)).or_default().push(figures);
@@ -242,12 +243,12 @@ async fn compare(
     Ok(results)
 }
 
-/// Runs one load.
-async fn drive(tools: &Path, group: &Group, load: &Load) -> Result<Figures> {
+/// Runs one load on some endpoints of a group.
+async fn drive(tools: &Path, group: &Group, endpoints: &str, load: &Load) -> Result<Figures> {
     let before = group.usage()?;
     let members_before = group.processor_micros()?;
     let load_before = load_processor()?;
-    let Told { rate, total, p99 } = benchmark(tools, group, load).await?;
+    let Told { rate, total, p99 } = benchmark(tools, endpoints, load).await?;
     let after = group.usage()?;
     let load_time = (load_processor()? - load_before).as_secs_f64() * 1e6;
     let members = group.processor_micros()?.into_iter().zip(members_before);
@@ -273,9 +274,9 @@ struct Told {
     p99: Option<f64>,
 }
 
-async fn benchmark(tools: &Path, group: &Group, load: &Load) -> Result<Told> {
+async fn benchmark(tools: &Path, endpoints: &str, load: &Load) -> Result<Told> {
     let run = Command::new(tools.join("benchmark"))
-        .arg(format!("--endpoints={}", group.endpoints()))
+        .arg(format!("--endpoints={endpoints}"))
         .arg(format!("--clients={}", load.clients))
         .arg(format!("--conns={}", load.connections))
         .arg("--precise")

@@ -48,15 +48,15 @@ const STREAM: Load = Load {
 pub(super) async fn measure(tools: &Path, rivals: [&Rival; 2], root: &Path) -> Result<()> {
     for rival in rivals {
         let group = Group::start(rival, root).await?;
-        benchmark(tools, &group, &KEYS).await?;
+        benchmark(tools, &group.endpoints(), &KEYS).await?;
         let memory = crate::figures::megabytes(group.usage()?.memory);
         println!("memory of three members with {}, {}: {memory}", KEYS.name, rival.name);
     }
     for rival in rivals {
         let group = Group::start(rival, root).await?;
-        let fill = benchmark(tools, &group, &FILL).await?;
+        let fill = benchmark(tools, &group.endpoints(), &FILL).await?;
         let before = group.usage()?;
-        let stream = benchmark(tools, &group, &STREAM).await?;
+        let stream = benchmark(tools, &group.endpoints(), &STREAM).await?;
         let after = group.usage()?;
         let processor = (after.processor_micros - before.processor_micros) as f64 / 3e6;
         println!(
