@@ -4,9 +4,9 @@ use std::process::Command;
 
 #[test]
 fn recorded_requests_get_the_responses_of_kube_apiserver() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../differ/run.py");
     let output = Command::new("python3")
-        .args([script, "replay"])
+        .arg(harness::repository_file("tests/differ/run.py"))
+        .arg("replay")
         .arg(harness::binary())
         .output()
         .expect("python3 runs");
