@@ -10,6 +10,8 @@ use std::{
 
 /// Extension of temporary files that are renamed when complete.
 const TEMPORARY_EXTENSION: &str = "new";
+/// Mode bit of directories such as /tmp.
+const STICKY: u32 = 0o1000;
 
 /// Reads a file that a user wrote: UTF-8, or UTF-16 with a byte order mark, as PowerShell saves it. The mark is removed.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
@@ -35,6 +37,21 @@ pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
 /// Replaces a file atomically without fsync: for state that is worthless after a power failure.
 pub fn replace_unsynced(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     write(path, bytes, mode, false)
+}
+
+/// Creates a directory that only its owner can enter, or closes an existing one to other users.
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & STICKY != 0 && mode & 0o002 != 0 {
+        // Closing /tmp would break every other user of the machine.
+        let path = path.display();
+        return Err(io::Error::other(format!("{path} is shared by all users; use a subdirectory")));
+    }
+    if mode & 0o077 == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode & !0o077))
 }
 
 /// Directory of a file.
@@ -84,6 +101,16 @@ mod tests {
         }
         let error = read(b"\xff\xfea").expect_err("half a character");
         assert_eq!(error.to_string(), "not text in UTF-8 or UTF-16");
+    }
+
+    #[test]
+    fn an_existing_directory_is_closed_unless_all_users_share_it() {
+        let directory = tempfile::tempdir().unwrap();
+        for (before, succeeds, after) in [(0o755, true, 0o700), (0o1777, false, 0o1777)] {
+            fs::set_permissions(&directory, Permissions::from_mode(before)).unwrap();
+            assert_eq!(create_private_dir(directory.path()).is_ok(), succeeds);
+            assert_eq!(fs::metadata(&directory).unwrap().permissions().mode() & 0o7777, after);
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 pub mod backoff;
 pub mod csr;
+pub mod failure_log;
 pub mod file;
 pub mod go_duration;
 pub mod metrics;
@@ -19,6 +20,7 @@ pub mod telemetry;
 pub mod tls;
 pub mod wait;
 
+pub use failure_log::FailureLog;
 pub use shutdown::Shutdown;
 
 use std::fmt::Write;
