@@ -3,10 +3,10 @@
 //! The signature of a request proves possession of the private key and is verified here. The certificate gets the
 //! request's subject and subject alternative names, but only the usages and lifetime that the signer grants.
 
-use crate::pki::{Authority, CertSpec, Error};
+use crate::pki::{Authority, CertSpec, Error, signature};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose, SanType, SubjectPublicKeyInfo,
+    KeyUsagePurpose, PublicKeyData, SanType,
 };
 use std::{net::IpAddr, time::Duration};
 use x509_parser::{
@@ -82,7 +82,25 @@ pub struct Request {
     pub uris: Vec<String>,
     /// Subject as DER, copied to the certificate unchanged.
     subject: Vec<u8>,
-    public_key: SubjectPublicKeyInfo,
+    public_key: RequestedKey,
+}
+
+/// A `SubjectPublicKeyInfo` as DER, which [`Authority::sign`] copies to the certificate: rcgen can't encode P-521.
+struct RequestedKey(Vec<u8>);
+
+impl PublicKeyData for RequestedKey {
+    fn subject_public_key_info(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    // These two only fill the field that the copy replaces.
+    fn der_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
+        &rcgen::PKCS_ECDSA_P256_SHA256
+    }
 }
 
 impl Request {
@@ -93,8 +111,11 @@ impl Request {
         let parsed = X509CertificationRequest::from_der(&block.contents);
         let (_, parsed) = parsed.map_err(|_| unreadable())?;
         let forged = rcgen::Error::InvalidCertificationRequestSignature;
-        parsed.verify_signature().map_err(|_| Error::Certificate(forged))?;
         let info = &parsed.certification_request_info;
+        // x509-parser also knows SHA-1, which Go accepts in requests.
+        if !signature::is_signed_by(&block.contents, &info.subject_pki) {
+            parsed.verify_signature().map_err(|_| Error::Certificate(forged))?;
+        }
         let mut request = Self {
             common_name: texts(info.subject.iter_common_name())?.pop().unwrap_or_default(),
             organizations: texts(info.subject.iter_organization())?,
@@ -103,7 +124,7 @@ impl Request {
             ips: Vec::new(),
             uris: Vec::new(),
             subject: info.subject.as_raw().to_vec(),
-            public_key: SubjectPublicKeyInfo::from_der(info.subject_pki.raw)?,
+            public_key: RequestedKey(info.subject_pki.raw.to_vec()),
         };
         for extension in parsed.requested_extensions().into_iter().flatten() {
             if let ParsedExtension::SubjectAlternativeName(names) = extension {

@@ -4,8 +4,9 @@
 //! clock skew.
 
 mod certificate;
-mod der;
+pub(crate) mod der;
 pub(crate) mod pair;
+pub(crate) mod signature;
 
 pub use certificate::{Certificate, issuer_index, split};
 pub use pair::finish_write;
@@ -135,7 +136,8 @@ impl Authority {
     ) -> Result<String, Error> {
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, &self.key)?;
         let certificate = params.signed_by(key, &issuer)?;
-        der::with_subject(certificate.der(), subject, &self.key).ok_or(Error::Encoding)
+        der::with_subject(certificate.der(), subject, &key.subject_public_key_info(), &self.key)
+            .ok_or(Error::Encoding)
     }
 
     /// `notAfter` of the authority's certificate, as time since the Unix epoch.

@@ -58,6 +58,11 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_STREAMS: u32 = 4096;
 /// HTTP/2 flow-control window of a stream and of a connection, in bytes.
 const WINDOW_SIZE: u32 = 1 << 20;
+/// Size limit of a message's headers in bytes, as in Go's `net/http`.
+pub const MAX_HEADER_BYTES: u32 = 1 << 20;
+/// Limit on the header lines of an HTTP/1 message; each group of an impersonated user is one. hyper allocates room for
+/// all of them for every message.
+pub const MAX_HEADERS: usize = 4096;
 
 /// Error of a request or response body.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -262,10 +267,16 @@ where
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(REQUEST_HEAD_TIMEOUT);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(REQUEST_HEAD_TIMEOUT)
+        .max_headers(MAX_HEADERS)
+        .max_buf_size(MAX_HEADER_BYTES as usize);
     builder
         .http2()
         .auto_date_header(false)
+        .max_header_list_size(MAX_HEADER_BYTES)
         .max_concurrent_streams(MAX_STREAMS)
         .initial_stream_window_size(WINDOW_SIZE)
         .initial_connection_window_size(WINDOW_SIZE)

@@ -3,13 +3,19 @@
 //! Certificates, keys, authorities and revocation lists are reloaded when their files change. Sessions with client
 //! certificates are not resumed: resumption skips certificate verification.
 
+mod cipher_suites;
 mod peer_verifier;
+mod provider;
 mod reloading;
+mod secp521r1;
+mod sni;
 pub mod unverified;
+mod version1;
 
 use crate::reload::Reload;
 pub use peer_verifier::Allowed;
 use peer_verifier::PeerVerifier;
+use provider::{PROVIDER, certified_key};
 pub use reloading::ClientVerifier;
 use reloading::{AcceptAnyClient, RejectAllServers, ReloadingIdentity, ReloadingVerifier};
 use rustls::client::danger::ServerCertVerifier;
@@ -17,11 +23,12 @@ use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::CertifiedKey;
+use rustls::sign::SingleCertAndKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+pub use sni::SniCertificate;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -38,7 +45,7 @@ pub enum Error {
     /// The certificate, key or protocol settings are invalid.
     #[error("invalid TLS settings")]
     Tls(#[from] rustls::Error),
-    /// Unknown or unsupported cipher suite.
+    /// Unknown cipher suite.
     #[error("unexpected TLS cipher suite {0:?}")]
     CipherSuite(String),
     /// The client authority holds no valid certificate.
@@ -125,9 +132,9 @@ pub struct ClientTls {
     pub allowed: Allowed,
 }
 
-/// Installs ring as the process-wide crypto provider; idempotent.
+/// Installs the process-wide crypto provider; idempotent.
 pub fn install_provider() {
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
+    if CryptoProvider::clone(&PROVIDER).install_default().is_err() {
         tracing::trace!("TLS provider already installed");
     }
 }
@@ -140,6 +147,15 @@ impl ServerTls {
 
     /// Loads the configuration with further restrictions.
     pub fn load_limited(&self, limits: &Limits) -> Result<Arc<ServerConfig>, Error> {
+        self.load_with_sni(limits, &[])
+    }
+
+    /// Loads the configuration with further restrictions, and further certificates for clients that ask for their names.
+    pub fn load_with_sni(
+        &self,
+        limits: &Limits,
+        sni: &[SniCertificate],
+    ) -> Result<Arc<ServerConfig>, Error> {
         install_provider();
         let provider = limits.provider()?;
         let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -148,7 +164,7 @@ impl ServerTls {
         let builder = match ca {
             None => builder.with_no_client_auth(),
             Some(_) if self.client_auth == ClientAuth::Requested => {
-                builder.with_client_cert_verifier(Arc::new(AcceptAnyClient(provider.clone())))
+                builder.with_client_cert_verifier(Arc::new(AcceptAnyClient))
             }
             Some(ca) => {
                 let verifier = client_verifier(ca, limits, provider.clone())?;
@@ -158,8 +174,10 @@ impl ServerTls {
                 builder.with_client_cert_verifier(Arc::new(authorities))
             }
         };
-        let identity = identity(&self.cert, &self.key, provider)?;
-        let mut config = builder.with_cert_resolver(Arc::new(identity));
+        let named = sni.iter().map(|one| Ok((one.names.clone(), identity(&one.cert, &one.key)?)));
+        let named = named.collect::<Result<_, Error>>()?;
+        let default = identity(&self.cert, &self.key)?;
+        let mut config = builder.with_cert_resolver(Arc::new(sni::Certificates { default, named }));
         if ca.is_some() {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
@@ -178,17 +196,13 @@ impl ServerTls {
 }
 
 /// Loads a certificate and its key.
-fn identity(
-    cert: &Path,
-    key: &Path,
-    provider: Arc<CryptoProvider>,
-) -> Result<ReloadingIdentity, Error> {
+fn identity(cert: &Path, key: &Path) -> Result<ReloadingIdentity, Error> {
     let files = vec![cert.to_owned(), key.to_owned()];
     let (cert, key) = (cert.to_owned(), key.to_owned());
     let load = move || {
         crate::pki::pair::load(&cert, || {
             let (cert, key) = (read(&cert)?, read(&key)?);
-            Ok(CertifiedKey::from_der(certificates(&cert)?, private_key(&key)?, &provider)?)
+            Ok(certified_key(certificates(&cert)?, private_key(&key)?)?)
         })
     };
     Ok(ReloadingIdentity(Reload::new(files, load)?))
@@ -227,26 +241,8 @@ impl Limits {
     }
 
     fn provider(&self) -> Result<Arc<CryptoProvider>, Error> {
-        let mut provider = rustls::crypto::ring::default_provider();
-        if !self.cipher_suites.is_empty() {
-            // The IANA names of TLS 1.3 suites, which Go uses too, lack the version that rustls adds.
-            let named = |name: &String| name.replacen("TLS_AES", "TLS13_AES", 1);
-            let named = |name: &String| named(name).replacen("TLS_CHACHA20", "TLS13_CHACHA20", 1);
-            // Go also accepts ChaCha20 suites without the suffix `_SHA256`.
-            let named = |name: &String| match named(name) {
-                old if old.ends_with("_CHACHA20_POLY1305") => old + "_SHA256",
-                name => name,
-            };
-            let name = |suite: &rustls::SupportedCipherSuite| format!("{:?}", suite.suite());
-            for requested in &self.cipher_suites {
-                let wanted_name = named(requested);
-                if !provider.cipher_suites.iter().any(|suite| name(suite) == wanted_name) {
-                    return Err(Error::CipherSuite(requested.clone()));
-                }
-            }
-            let requested: Vec<String> = self.cipher_suites.iter().map(named).collect();
-            provider.cipher_suites.retain(|suite| requested.contains(&name(suite)));
-        }
+        let mut provider = CryptoProvider::clone(&PROVIDER);
+        cipher_suites::restrict(&mut provider.cipher_suites, &self.cipher_suites)?;
         Ok(Arc::new(provider))
     }
 }
@@ -279,10 +275,7 @@ impl ClientTls {
         };
         let mut config = match self.cert.as_ref().zip(self.key.as_ref()) {
             None => builder.with_no_client_auth(),
-            Some((cert, key)) => {
-                let provider = Arc::new(rustls::crypto::ring::default_provider());
-                builder.with_client_cert_resolver(Arc::new(identity(cert, key, provider)?))
-            }
+            Some((cert, key)) => builder.with_client_cert_resolver(Arc::new(identity(cert, key)?)),
         };
         config.resumption = Resumption::disabled();
         config.alpn_protocols = self.alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
@@ -329,7 +322,8 @@ fn from_pem(
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
-            builder.with_client_auth_cert(certificates(cert)?, private_key(key)?)?
+            let identity = certified_key(certificates(cert)?, private_key(key)?)?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
     };
     config.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
@@ -347,7 +341,7 @@ fn server_verifier(
         return Ok(Arc::new(RejectAllServers));
     }
     let verifier: Arc<dyn ServerCertVerifier> =
-        WebPkiServerVerifier::builder(Arc::new(roots)).build()?;
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), PROVIDER.clone()).build()?;
     Ok(Arc::new(PeerVerifier::new(certificates(ca)?, allowed, verifier)))
 }
 

@@ -59,7 +59,7 @@ impl Certificate {
         Pem::iter_from_buffer(pem).map(read).collect()
     }
 
-    fn of(certificate: &X509Certificate<'_>) -> Self {
+    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Self {
         let subject = certificate.subject();
         let text = |name: &x509_parser::x509::X509Name<'_>| {
             name.iter_common_name().last().and_then(|name| name.as_str().ok()).map(str::to_owned)
@@ -127,7 +127,7 @@ pub fn issuer_index(authorities: &[u8], pem: &[u8]) -> Option<usize> {
         let Ok(authority) = block.parse_x509() else { return false };
         let signed = parsed(pem, |certificate| {
             certificate.issuer().as_raw() == authority.subject().as_raw()
-                && certificate.verify_signature(Some(authority.public_key())).is_ok()
+                && super::signature::is_signed_by(certificate.as_raw(), authority.public_key())
         });
         signed.unwrap_or(false)
     })

@@ -26,12 +26,18 @@ fn part(kind: &Oid<'_>, text: &str) -> Option<Vec<u8>> {
     Set::new(attribute.into()).to_der_vec().ok()
 }
 
-/// Replaces the subject of a certificate and signs it again; returns PEM.
-pub(super) fn with_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
+/// Replaces the subject of a certificate and its public key, and signs it again; returns PEM.
+pub(super) fn with_subject(
+    certificate: &[u8],
+    subject: &[u8],
+    subject_key: &[u8],
+    key: &KeyPair,
+) -> Option<String> {
     let signed = elements(certificate)?;
     let &[content, algorithm, _] = signed.as_slice() else { return None };
     let mut content = elements(content)?;
     *content.get_mut(SUBJECT_INDEX)? = subject;
+    *content.get_mut(SUBJECT_INDEX + 1)? = subject_key;
     let content = sequence(&content)?;
     let signature = key.sign(&content).ok()?;
     let signature = BitString::new(0, &signature).to_der_vec().ok()?;
@@ -45,7 +51,7 @@ pub(super) fn with_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) ->
 }
 
 /// Elements of a sequence, each with its header.
-fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
+pub(crate) fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
     let (_, all) = Any::from_der(sequence).ok()?;
     let mut rest = all.data;
     let mut found = Vec::new();
@@ -57,7 +63,12 @@ fn elements(sequence: &[u8]) -> Option<Vec<&[u8]>> {
     Some(found)
 }
 
-fn sequence(elements: &[impl AsRef<[u8]>]) -> Option<Vec<u8>> {
+/// An element without its header.
+pub(super) fn content(element: &[u8]) -> Option<&[u8]> {
+    Some(Any::from_der(element).ok()?.1.data)
+}
+
+pub(crate) fn sequence(elements: &[impl AsRef<[u8]>]) -> Option<Vec<u8>> {
     let content: Vec<u8> = elements.iter().flat_map(|one| one.as_ref()).copied().collect();
     Sequence::new(content.into()).to_der_vec().ok()
 }

@@ -182,3 +182,27 @@ async fn the_probe_of_a_grpc_client_is_acknowledged_between_two_later_frames() {
     }
     assert_eq!(acknowledged, [(4, probe)]);
 }
+
+#[tokio::test]
+async fn a_request_may_have_many_headers() {
+    use hyper::client::conn::{http1, http2};
+    let connect = serve_in_memory(4, Shutdown::new(), |_, request| async move {
+        Response::new(full(request.headers().get_all("group").iter().count().to_string()))
+    });
+    let request = |groups: usize| {
+        let add = |request: http::request::Builder, group| request.header("group", group);
+        (0..groups).fold(Request::get("http://x/"), add).body(empty()).unwrap()
+    };
+    let (mut first, connection) = http1::handshake(TokioIo::new(connect())).await.unwrap();
+    tokio::spawn(connection);
+    let (mut second, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(connect())).await.unwrap();
+    tokio::spawn(connection);
+    for response in
+        [first.send_request(request(2000)).await, second.send_request(request(2000)).await]
+    {
+        assert_eq!(response.unwrap().into_body().collect().await.unwrap().to_bytes(), "2000");
+    }
+    first.ready().await.unwrap();
+    assert_eq!(first.send_request(request(MAX_HEADERS + 1)).await.unwrap().status(), 431);
+}

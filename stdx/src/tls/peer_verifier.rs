@@ -5,6 +5,7 @@
 //!   and, for servers, host name are still verified.
 //! - The certificate may be required to have one of a list of names.
 
+use super::{provider, version1::upgraded};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;
@@ -66,7 +67,7 @@ impl<V: ?Sized> PeerVerifier<V> {
     fn is_trusted_leaf(&self, leaf: &CertificateDer<'_>, error: &Error) -> bool {
         let Error::InvalidCertificate(error) = error else { return false };
         matches!(error, CertificateError::Other(_) | CertificateError::UnknownIssuer)
-            && self.authorities.iter().any(|trusted| trusted.as_ref() == leaf.as_ref())
+            && self.authorities.iter().any(|trusted| upgraded(trusted).as_ref() == leaf.as_ref())
     }
 }
 
@@ -89,6 +90,7 @@ impl ClientCertVerifier for PeerVerifier<dyn ClientCertVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let leaf = &upgraded(leaf);
         self.allowed.check(leaf)?;
         match self.inner.verify_client_cert(leaf, intermediates, now) {
             Err(error) if self.is_trusted_leaf(leaf, &error) => Ok(ClientCertVerified::assertion()),
@@ -102,7 +104,7 @@ impl ClientCertVerifier for PeerVerifier<dyn ClientCertVerifier> {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, leaf, signature)
+        provider::verify_tls12(message, leaf, signature)
     }
 
     fn verify_tls13_signature(
@@ -111,7 +113,7 @@ impl ClientCertVerifier for PeerVerifier<dyn ClientCertVerifier> {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, leaf, signature)
+        provider::verify_tls13(message, leaf, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -128,6 +130,7 @@ impl ServerCertVerifier for PeerVerifier<dyn ServerCertVerifier> {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let leaf = &upgraded(leaf);
         self.allowed.check(leaf)?;
         match self.inner.verify_server_cert(leaf, intermediates, name, ocsp, now) {
             Err(error) if self.is_trusted_leaf(leaf, &error) => {
@@ -144,7 +147,7 @@ impl ServerCertVerifier for PeerVerifier<dyn ServerCertVerifier> {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, leaf, signature)
+        provider::verify_tls12(message, leaf, signature)
     }
 
     fn verify_tls13_signature(
@@ -153,7 +156,7 @@ impl ServerCertVerifier for PeerVerifier<dyn ServerCertVerifier> {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, leaf, signature)
+        provider::verify_tls13(message, leaf, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,14 +1,12 @@
 //! Certificates, keys and authorities that are reloaded when their files change. Renewed ones apply from the next
 //! handshake on.
 
-use super::Error;
+use super::{Error, provider};
 use crate::reload::Reload;
 use parking_lot::Mutex;
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -19,12 +17,6 @@ use std::time::{Duration, Instant};
 /// Certificate and private key.
 #[derive(Debug)]
 pub(super) struct ReloadingIdentity(pub(super) Reload<CertifiedKey, Error>);
-
-impl ResolvesServerCert for ReloadingIdentity {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.get())
-    }
-}
 
 impl ResolvesClientCert for ReloadingIdentity {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
@@ -122,7 +114,7 @@ impl ServerCertVerifier for ReloadingVerifier<dyn ServerCertVerifier> {
 /// Accepts any client certificate whose private key the client holds. The authentication layer verifies the
 /// certificate later.
 #[derive(Debug)]
-pub(super) struct AcceptAnyClient(pub(super) Arc<CryptoProvider>);
+pub(super) struct AcceptAnyClient;
 
 impl ClientCertVerifier for AcceptAnyClient {
     fn client_auth_mandatory(&self) -> bool {
@@ -148,8 +140,7 @@ impl ClientCertVerifier for AcceptAnyClient {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, leaf, signature, algorithms)
+        provider::verify_tls12(message, leaf, signature)
     }
 
     fn verify_tls13_signature(
@@ -158,12 +149,11 @@ impl ClientCertVerifier for AcceptAnyClient {
         leaf: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, leaf, signature, algorithms)
+        provider::verify_tls13(message, leaf, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        provider::schemes()
     }
 }
 
@@ -202,8 +192,7 @@ impl ServerCertVerifier for RejectAllServers {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let provider = rustls::crypto::ring::default_provider();
-        provider.signature_verification_algorithms.supported_schemes()
+        provider::schemes()
     }
 }
 

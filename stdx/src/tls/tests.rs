@@ -1,5 +1,7 @@
 //! Handshakes that restrictions accept or reject.
 
+mod openssl;
+
 use super::*;
 use crate::pki::{Authority, CertSpec, Issued};
 use rcgen::{
@@ -200,9 +202,9 @@ async fn versions_and_cipher_suites_can_be_restricted() {
     ] {
         assert!(files.accepts(&limits, &client).await, "{limits:?}");
     }
-    let weak = Limits { cipher_suites: suites(&["TLS_RSA_WITH_RC4_128_SHA"]), ..Limits::default() };
-    let refused = files.server().load_limited(&weak).map(|_| ()).unwrap_err();
-    assert_eq!(refused.to_string(), "unexpected TLS cipher suite \"TLS_RSA_WITH_RC4_128_SHA\"");
+    let unknown = Limits { cipher_suites: suites(&["TLS_MISSPELT"]), ..Limits::default() };
+    let refused = files.server().load_limited(&unknown).map(|_| ()).unwrap_err();
+    assert_eq!(refused.to_string(), "unexpected TLS cipher suite \"TLS_MISSPELT\"");
 }
 
 #[tokio::test]
@@ -229,4 +231,62 @@ async fn one_seed_gives_one_authority() {
     assert!(files.accepts(&Limits::default(), &other.issue("other")).await);
     let stranger = Files::new(Authority::from_seed("test", [8; 32]).unwrap());
     assert!(!files.accepts(&Limits::default(), &stranger.issue("stranger")).await);
+}
+
+/// Connects without verification; returns the version and the server's certificate.
+async fn negotiate(
+    server: Arc<ServerConfig>,
+    name: &'static str,
+) -> (rustls::ProtocolVersion, CertificateDer<'static>) {
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let client = TlsConnector::from(Arc::new(unverified::config(&[])));
+    let (client, _server) = tokio::join!(
+        client.connect(name.try_into().unwrap(), near),
+        TlsAcceptor::from(server).accept(far)
+    );
+    let (_, client) = client.unwrap().into_inner();
+    (client.protocol_version().unwrap(), client.peer_certificates().unwrap()[0].clone())
+}
+
+#[tokio::test]
+async fn a_list_of_tls12_suites_leaves_tls13_on() {
+    let files = Files::new(Authority::create("test").unwrap());
+    let names = ["TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "TLS_RSA_WITH_AES_128_GCM_SHA256"];
+    let limits = Limits { cipher_suites: names.map(str::to_owned).into(), ..Limits::default() };
+    let server = files.server().load_limited(&limits).unwrap();
+    let suites = &server.crypto_provider().cipher_suites;
+    assert_eq!(suites.iter().filter(|suite| suite.tls13().is_none()).count(), 1);
+    assert_eq!(negotiate(server, "localhost").await.0, rustls::ProtocolVersion::TLSv1_3);
+}
+
+#[tokio::test]
+async fn the_server_name_chooses_the_certificate() {
+    let files = Files::new(Authority::create("test").unwrap());
+    let flags =
+        [("own.test", ""), ("taken.test", ""), ("wild", ":*.test"), ("named", ":x, taken.test")];
+    let sni = flags.map(|(name, names)| {
+        let issued = files.issue(name);
+        let cert = files.write(&format!("{name}.crt"), &issued.cert_pem);
+        let key = files.write(&format!("{name}.key"), &issued.key_pem);
+        format!("{},{}{names}", cert.display(), key.display()).parse::<SniCertificate>().unwrap()
+    });
+    let server = files.server().load_with_sni(&Limits::default(), &sni).unwrap();
+    for (name, expected) in [
+        ("own.test", "own.test"),
+        ("localhost", "own.test"),
+        ("taken.test", "named"),
+        ("other.test", "wild"),
+        ("two.labels.test", "server"),
+        ("127.0.0.1", "server"),
+    ] {
+        let expected = read(&files.dir.path().join(format!("{expected}.crt"))).unwrap();
+        assert_eq!(
+            negotiate(server.clone(), name).await.1,
+            certificates(&expected).unwrap()[0],
+            "{name}"
+        );
+    }
+    for invalid in ["a.crt", "a.crt,a.key:", "a.crt,a.key:127.0.0.1"] {
+        assert!(invalid.parse::<SniCertificate>().is_err(), "{invalid}");
+    }
 }

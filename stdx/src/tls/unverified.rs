@@ -1,15 +1,15 @@
 //! TLS without server verification: for probes (Pods have self-signed certificates, and probes send nothing secret),
 //! for fetching an authority that is then compared with a known hash, and for registries with `skip_verify`.
 
+use super::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
 
 /// Accepts every server certificate.
 #[derive(Debug)]
-struct AcceptAnyServer(CryptoProvider);
+struct AcceptAnyServer;
 
 impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
@@ -29,8 +29,7 @@ impl ServerCertVerifier for AcceptAnyServer {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, cert, signature, algorithms)
+        provider::verify_tls12(message, cert, signature)
     }
 
     fn verify_tls13_signature(
@@ -39,18 +38,17 @@ impl ServerCertVerifier for AcceptAnyServer {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, cert, signature, algorithms)
+        provider::verify_tls13(message, cert, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        provider::schemes()
     }
 }
 
 /// A verifier that accepts every server certificate.
 pub fn verifier() -> Arc<dyn ServerCertVerifier> {
-    Arc::new(AcceptAnyServer(ring::default_provider()))
+    Arc::new(AcceptAnyServer)
 }
 
 /// Client configuration that accepts every server certificate; `identity` is (certificate, key) as PEM.
