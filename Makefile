@@ -53,7 +53,7 @@ unused: ## Find unused dependencies (installs cargo-shear)
 unit: ## Run unit tests
 	cargo test --locked --workspace --exclude suite
 fuzz: ## Fuzz all decoders, SECONDS=60 each (TARGET=name for one)
-	FUZZ_SECONDS=$(or $(SECONDS),60) FUZZ_TARGET=$(TARGET) cargo test --locked -p api -p consensus -p store -p trireme \
+	FUZZ_SECONDS=$(or $(SECONDS),60) FUZZ_TARGET=$(TARGET) cargo test --locked -p api -p consensus -p runtime -p store -p trireme \
 		--lib --bins -- --nocapture decoders_refuse
 suite: build ## Run the integration tests (ONLY=name for a subset)
 	$(SUITE) $(ONLY)

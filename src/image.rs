@@ -257,7 +257,7 @@ fn remove(node: &Node, name: &str) -> Result<()> {
     let Some(found) = node.store.resolve(name) else {
         bail!("image {name:?} not found on {}", node.name)
     };
-    let last = found.image.tags.len() < 2 || found.image.id == name;
+    let last = node.store.deleted_with(name).is_some();
     let users = runtime::containers_of_image(&node.config, &found.image);
     if let Some(user) = users.first().filter(|_| last) {
         let (container, pod) =

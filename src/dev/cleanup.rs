@@ -1,6 +1,7 @@
 //! Cleanup of a node or dev cluster: containers, mounts, loop devices, cgroups and processes that outlive their parents.
 
 use anyhow::{Context, Result};
+use runtime::mounts;
 use std::path::Path;
 
 use super::hosts::Hosts;
@@ -26,14 +27,20 @@ pub(super) async fn clean(
             );
             let cleaned = runtime::oci::cleanup(config).await;
             cleaned.with_context(|| format!("cleaning up the containers of {}", host.name))?;
+            // Other mounts in the host's directory are disks of the user.
+            unmount(&dir.host(&host.name).join("data/agent/pods"))?;
+            let kubelet = dir.host(&host.name).join("kubelet");
+            unmount(&kubelet)?;
+            if mounts::at(&kubelet)?.is_some() {
+                mounts::unmount(&kubelet).context("unmounting the directory of CSI drivers")?;
+            }
         }
-        unmount(dir.path())?;
         detach_loop_devices(dir.path())?;
     }
     if let Some(hosts) = hosts {
         hosts.remove().await?;
         remove_empty_cgroups(&dir.cgroup());
-        let _ = std::fs::remove_dir_all(dir.run_dir());
+        let _ = mounts::remove_tree(&dir.run_dir());
     }
     let _ = std::fs::remove_file(dir.file("state.json"));
     Ok(())
@@ -41,21 +48,7 @@ pub(super) async fn clean(
 
 /// Unmounts everything below a directory, such as volumes of Pods.
 pub(crate) fn unmount(dir: &Path) -> Result<()> {
-    let mounts = std::fs::read_to_string("/proc/self/mounts").context("reading the mounts")?;
-    let mut points: Vec<String> = mounts
-        .lines()
-        .filter_map(|line| line.split(' ').nth(1))
-        .map(|point| point.replace("\\040", " "))
-        // The directory itself may be a mount point of the administrator.
-        .filter(|point| Path::new(point).starts_with(dir) && Path::new(point) != dir)
-        .collect();
-    // Mounts are listed in mount order; unmount in reverse.
-    points.reverse();
-    for point in points {
-        nix::mount::umount2(point.as_str(), nix::mount::MntFlags::MNT_DETACH)
-            .with_context(|| format!("unmounting {point}"))?;
-    }
-    Ok(())
+    mounts::unmount_below(dir).with_context(|| format!("unmounting volumes in {}", dir.display()))
 }
 
 /// Detaches loop devices whose files are below a directory: block volumes of Pods.

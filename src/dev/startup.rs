@@ -48,13 +48,14 @@ pub(super) fn mark_new(dir: &Dir) -> Result<()> {
         .with_context(|| format!("writing to {}", dir.path().display()))
 }
 
-/// Deletes the hosts' directories of an unfinished first start, which is then repeated.
+/// Empties the hosts' directories of an unfinished first start, which is then repeated.
 pub(super) fn discard_unfinished(dir: &Dir, cluster: &Cluster) -> Result<()> {
     if !dir.file(MARKER).exists() {
         return Ok(());
     }
     for home in cluster.hosts.iter().map(|host| dir.host(&host.name)).filter(|home| home.exists()) {
-        std::fs::remove_dir_all(&home).with_context(|| format!("removing {}", home.display()))?;
+        runtime::mounts::remove_contents(&home)
+            .with_context(|| format!("removing {}", home.display()))?;
     }
     Ok(())
 }

@@ -38,8 +38,17 @@ pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<Strin
 pub(crate) async fn remove(
     ctx: Arc<Ctx>,
     orphans: HashMap<String, RuntimePod>,
-    uids: HashSet<String>,
+    mut uids: HashSet<String>,
 ) {
+    // Leftovers are chosen before anything is awaited: `uids` lacks the Pods that start later. An
+    // orphan keeps its address and volumes until its containers have stopped.
+    uids.extend(orphans.keys().cloned());
+    let leftovers = directories_except(&ctx, &uids);
+    if let Some(network) = &ctx.network
+        && let Err(error) = network.reclaim(&uids).await
+    {
+        tracing::warn!(error = stdx::chain(&error), "addresses of orphaned pods not released");
+    }
     let mut tasks = tokio::task::JoinSet::new();
     for (uid, runtime_pod) in orphans {
         tracing::info!(uid, "removing orphaned pod");
@@ -50,15 +59,12 @@ pub(crate) async fn remove(
             }
         });
     }
+    for uid in leftovers {
+        if let Err(error) = volume::remove(&ctx, &uid).await {
+            tracing::warn!(uid, error = error.text(), "volumes of orphaned pod not removed");
+        }
+    }
     while tasks.join_next().await.is_some() {}
-    if let Some(network) = &ctx.network
-        && let Err(error) = network.reclaim(&uids).await
-    {
-        tracing::warn!(error = stdx::chain(&error), "addresses of orphaned pods not released");
-    }
-    if ctx.config.create_files {
-        remove_directories(&ctx, &uids).await;
-    }
 }
 
 async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()> {
@@ -78,20 +84,16 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
         network.teardown_pod(uid).await?;
         network::netns::remove(&ctx.config.netns_dir.join(uid)).await?;
     }
+    if ctx.config.create_files {
+        volume::remove(ctx, uid).await?;
+    }
     Ok(())
 }
 
-/// Removes the directories of Pods that are not in `uids`, with their volumes.
-async fn remove_directories(ctx: &Ctx, uids: &HashSet<String>) {
-    let Ok(mut entries) = tokio::fs::read_dir(ctx.config.data_dir.join("pods")).await else {
-        return;
-    };
-    while let Ok(Some(entry)) = entries.next_entry().await {
-        let uid = entry.file_name().to_string_lossy().into_owned();
-        if !uids.contains(&uid)
-            && let Err(error) = volume::remove(ctx, &uid).await
-        {
-            tracing::warn!(uid, error = error.text(), "volumes of orphaned pod not removed");
-        }
-    }
+/// Uids of the Pods that have a directory and are not in `uids`.
+fn directories_except(ctx: &Ctx, uids: &HashSet<String>) -> Vec<String> {
+    let entries =
+        std::fs::read_dir(ctx.config.data_dir.join("pods")).into_iter().flatten().flatten();
+    let all = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    all.filter(|uid| ctx.config.create_files && !uids.contains(uid)).collect()
 }

@@ -42,7 +42,8 @@ impl Reference {
         if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Err(invalid(&format!(": repository name ({repository}) must be lowercase")));
         }
-        if !repository.split('/').all(is_component) || !tag.is_none_or(is_tag) {
+        if !is_host(registry) || !repository.split('/').all(is_component) || !tag.is_none_or(is_tag)
+        {
             return Err(invalid(""));
         }
         if digest.is_some_and(|digest| !is_digest(digest)) {
@@ -88,6 +89,12 @@ pub fn is_digest(text: &str) -> bool {
 fn is_registry(part: &str) -> bool {
     let has_capitals = part.bytes().any(|byte| byte.is_ascii_uppercase());
     part.contains('.') || part.contains(':') || part == "localhost" || has_capitals
+}
+
+/// Whether a registry is a host with an optional port. It becomes part of URLs and of paths.
+fn is_host(registry: &str) -> bool {
+    registry.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[')
+        && registry.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte))
 }
 
 /// Whether a component of a repository path is valid.

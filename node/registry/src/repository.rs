@@ -120,7 +120,8 @@ impl Repository {
             match self.call(peer, &call).await {
                 Ok(response) => {
                     if let Some(digest) = digest_header(&response) {
-                        return Ok(digest);
+                        // No node can replace the digest that a Pod has named.
+                        return Ok(self.reference.digest.clone().unwrap_or(digest));
                     }
                 }
                 Err(error) => self.record_failure(peer, &error),

@@ -8,22 +8,27 @@
 //! Several processes may use a store: an agent and commands. Each works in directories of its own;
 //! only the list of images is changed under a lock.
 
+mod access;
 mod archive;
 mod blobs;
 mod busybox;
 mod compression;
 mod export;
+#[cfg(test)]
+mod fuzzing;
 mod layers;
 mod manifest;
 pub mod node_binary;
 mod peers;
 mod pull;
 pub mod reference;
+mod tar_entries;
 mod temp_dir;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unpack;
 
+pub use access::credential_key;
 pub use busybox::{DEMO, build_busybox};
 pub use peers::SharedBlob;
 pub use pull::Pull;
@@ -92,7 +97,7 @@ pub struct Store {
     /// Limits concurrent layer downloads.
     downloads: Semaphore,
     /// Running pulls, whose blobs other nodes may download already.
-    active_pulls: Mutex<Vec<Weak<peers::ActivePull>>>,
+    active_pulls: Mutex<Vec<Weak<access::ActivePull>>>,
     registry_connections: registry::Connections,
 }
 
@@ -107,7 +112,10 @@ struct Index {
 impl Store {
     /// Opens the store in `root`, or creates it.
     pub fn open(root: &Path) -> Result<Self> {
-        fs::create_dir_all(root.join("layers")).doing(|| format!("create {}", root.display()))?;
+        // Layers contain private images, setuid programs and device nodes.
+        stdx::file::create_private_dir(root)
+            .and_then(|()| fs::create_dir_all(root.join("layers")))
+            .doing(|| format!("create {}", root.display()))?;
         let store = Self {
             root: root.to_owned(),
             index: Mutex::default(),
@@ -133,6 +141,14 @@ impl Store {
         locked.doing(|| format!("lock {}", path.display()))
     }
 
+    /// Locks the store for a change. Fails if the index is unreadable, because a change that starts
+    /// from an old one would delete layers of newer images.
+    fn lock_for_change(&self) -> Result<Flock<fs::File>> {
+        let lock = self.lock_file(FlockArg::LockExclusive)?;
+        self.refresh(&mut self.index.lock())?;
+        Ok(lock)
+    }
+
     /// Reloads the index if the file has changed.
     fn refresh(&self, index: &mut Index) -> Result<()> {
         let path = self.root.join("images.json");
@@ -148,6 +164,8 @@ impl Store {
             index.records = serde_json::from_slice(&bytes).map_err(|error| {
                 Error::Invalid(format!("{} is damaged: {error}", path.display()))
             })?;
+            // Earlier releases stored any text of an image as the name of its layer.
+            index.records.retain(|record| record.layers.iter().all(|name| is_layer_name(name)));
             index.stamp = stamp;
         }
         Ok(())
@@ -187,7 +205,7 @@ impl Store {
 
     /// Protects an image from garbage collection.
     pub fn pin(&self, name: &str) -> Result<()> {
-        let _lock = self.lock_file(FlockArg::LockExclusive)?;
+        let _lock = self.lock_for_change()?;
         let mut index = self.current();
         let name = reference::normalize(name)?;
         for record in &mut index.records {
@@ -223,12 +241,28 @@ impl Store {
             .cloned()
     }
 
+    /// Like [`Self::resolve`], without images that lack a layer and have to be pulled again.
+    pub(crate) fn resolve_complete(&self, name: &str) -> Option<Record> {
+        self.resolve(name).filter(|record| self.has_layers(record))
+    }
+
+    fn has_layers(&self, record: &Record) -> bool {
+        self.lower_dirs(record).iter().all(|layer| layer.is_dir())
+    }
+
+    /// The image that the removal of a name deletes; `None` if it would stay under another tag.
+    pub fn deleted_with(&self, name: &str) -> Option<Image> {
+        let image = self.resolve(name)?.image;
+        let tag = reference::normalize(name).ok().filter(|name| image.tags.contains(name));
+        tag.is_none_or(|tag| image.tags.iter().all(|other| *other == tag)).then_some(image)
+    }
+
     /// Removes one tag. With the last tag, or by digest or id, the image itself is deleted, with
     /// all layers and blobs that no other image uses.
     pub fn remove(&self, name: &str) -> Result<()> {
         let wanted = reference::normalize(name).ok();
         let is = |names: &[String]| wanted.as_ref().is_some_and(|wanted| names.contains(wanted));
-        let _lock = self.lock_file(FlockArg::LockExclusive)?;
+        let _lock = self.lock_for_change()?;
         let dropped = {
             let mut index = self.current();
             let images = &mut index.records;
@@ -267,8 +301,7 @@ impl Store {
     /// Deletes layers and blobs older than `age` that belong to no image: leftovers of interrupted
     /// pulls.
     pub fn remove_orphans(&self, age: Duration) -> Result<()> {
-        let _lock = self.lock_file(FlockArg::LockExclusive)?;
-        drop(self.current());
+        let _lock = self.lock_for_change()?;
         let (layers, blobs) = self.used();
         let now = jiff::Timestamp::now().as_second();
         let limit = i64::try_from(age.as_secs()).unwrap_or(i64::MAX);
@@ -293,8 +326,8 @@ impl Store {
     /// Adds an image, or new names to an existing one. Returns `None` if one of its layers has been
     /// removed meanwhile.
     fn add(&self, record: Record) -> Result<Option<Image>> {
-        let _lock = self.lock_file(FlockArg::LockExclusive)?;
-        if record.layers.iter().any(|layer| !self.layers().join(layer).is_dir()) {
+        let _lock = self.lock_for_change()?;
+        if !self.has_layers(&record) {
             return Ok(None);
         }
         let mut index = self.current();
@@ -363,6 +396,10 @@ fn named_by_digest(image: &Image, wanted: &str) -> bool {
 fn layer_name(chain_id: &str) -> String {
     let hex = chain_id.strip_prefix("sha256:").unwrap_or(chain_id);
     hex.chars().take(LAYER_NAME_LENGTH).collect()
+}
+
+fn is_layer_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 fn digest(bytes: &[u8]) -> String {

@@ -9,6 +9,7 @@
 //! under a shim process (see [`shim`]) that outlives the agent. `simulated` keeps the same life
 //! cycle in memory.
 
+pub mod apparmor;
 pub mod cgroup;
 pub mod disk_usage;
 pub mod error;
@@ -16,6 +17,7 @@ pub mod image;
 mod interfaces;
 pub mod lease;
 pub mod log;
+pub mod mounts;
 pub mod oci;
 pub mod open_files;
 pub mod session;
@@ -23,6 +25,8 @@ pub mod shim;
 mod signal;
 pub mod simulated;
 pub mod stats;
+#[cfg(test)]
+mod testing;
 pub mod types;
 
 pub use disk_usage::DiskUsage;
@@ -32,7 +36,7 @@ pub use oci::{cleanup, containers_of_image};
 pub use session::{Duplex, Session, Size};
 pub use stats::{NodeStats, Stats};
 pub use types::{
-    Container, ContainerConfig, ContainerState, Device, Event, Exec, Exit, Image, Mount,
+    AppArmor, Container, ContainerConfig, ContainerState, Device, Event, Exec, Exit, Image, Mount,
     NODE_PODS_ACCESSIBLE, NamespaceMode, Resources, RunAs, Sandbox, SandboxConfig, Seccomp,
     SecurityContext, Version,
 };
@@ -183,7 +187,7 @@ pub trait Runtime: Send + Sync + 'static {
     async fn resolve_image(&self, reference: &str) -> Result<Option<Image>>;
     /// Opens a blob for another node. Only images that were pulled from this repository are shared.
     async fn shared_blob(&self, repository: &str, digest: &str) -> Result<Option<SharedBlob>>;
-    /// Removes one name of an image, and the image with its last name.
+    /// Removes one name of an image, and the image with its last name unless a container uses it.
     async fn remove_image(&self, reference: &str) -> Result<()>;
     /// Protects an image from garbage collection.
     async fn pin_image(&self, reference: &str) -> Result<()>;

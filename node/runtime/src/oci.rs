@@ -51,6 +51,8 @@ pub(crate) struct Inner {
     cli: Cli,
     cgroups: cgroup::Hierarchy,
     images: Arc<image::Store>,
+    /// Shared while a container is created, exclusive while an image is removed.
+    image_removal: tokio::sync::RwLock<()>,
     sandboxes: Mutex<HashMap<String, Sandbox>>,
     containers: Mutex<HashMap<String, Entry>>,
     events: broadcast::Sender<Event>,
@@ -74,6 +76,10 @@ pub(crate) fn open(config: Config) -> Result<Arc<dyn Runtime>> {
         return Err(Error::Unsupported(reason.into()));
     }
     let program = find_runtime(&config.runtime)?;
+    // They hold the environment, the files and the shared memory of containers.
+    for dir in [&config.data_dir, &config.state_dir] {
+        stdx::file::create_private_dir(dir).doing(|| format!("create {}", dir.display()))?;
+    }
     for dir in ["sandboxes", "containers"] {
         let dir = config.data_dir.join(dir);
         fs::create_dir_all(&dir).doing(|| format!("create {}", dir.display()))?;
@@ -84,6 +90,7 @@ pub(crate) fn open(config: Config) -> Result<Arc<dyn Runtime>> {
         cli: Cli::new(&program, &root),
         cgroups: cgroup::Hierarchy::detect().doing(|| "find cgroups".into())?,
         images: Arc::new(image::Store::open(&config.images())?),
+        image_removal: tokio::sync::RwLock::default(),
         sandboxes: Mutex::default(),
         containers: Mutex::default(),
         events: broadcast::Sender::new(crate::EVENT_CHANNEL_CAPACITY),
@@ -143,10 +150,7 @@ impl Inner {
         let dir = self.config.data_dir.join("containers");
         for entry in fs::read_dir(&dir).doing(|| format!("read {}", dir.display()))?.flatten() {
             let path = entry.path();
-            let record = fs::read(path.join("container.json")).ok();
-            let container: Option<Container> =
-                record.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-            match container {
+            match read_record(&path.join("container.json"))? {
                 Some(container) => self.restore(container),
                 // Incomplete: the agent died before it wrote the record.
                 None => create::remove_dir(&path),
@@ -209,7 +213,17 @@ pub fn containers_of_image(config: &Config, image: &Image) -> Vec<Container> {
 
 /// Reads a JSON file; `None` if it is missing or invalid.
 fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Option<T> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    read_record(path).ok()?
+}
+
+/// Like [`read_json`], but a failed read is an error: it is no reason to delete anything.
+fn read_record<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>> {
+    use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+    let bytes = match fs::read(path) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | IsADirectory) => Vec::new(),
+        bytes => bytes.doing(|| format!("read {}", path.display()))?,
+    };
+    Ok(serde_json::from_slice(&bytes).ok())
 }
 
 #[async_trait]
@@ -252,6 +266,7 @@ impl Runtime for Oci {
     }
 
     async fn create_container(&self, sandbox: &str, config: ContainerConfig) -> Result<String> {
+        let _no_removal = self.0.image_removal.read().await;
         let container = self.0.create(sandbox, config).await?;
         let id = container.id.clone();
         self.0.monitor(container);
@@ -420,7 +435,7 @@ impl Runtime for Oci {
 
     async fn resolve_image(&self, reference: &str) -> Result<Option<Image>> {
         image::reference::normalize(reference)?;
-        Ok(self.0.images.resolve(reference).map(|record| record.image))
+        Ok(self.0.images.resolve_complete(reference).map(|record| record.image))
     }
 
     async fn shared_blob(&self, repository: &str, digest: &str) -> Result<Option<SharedBlob>> {
@@ -428,6 +443,12 @@ impl Runtime for Oci {
     }
 
     async fn remove_image(&self, reference: &str) -> Result<()> {
+        let _no_creation = self.0.image_removal.write().await;
+        if let Some(image) = self.0.images.deleted_with(reference)
+            && self.0.containers.lock().values().any(|one| image.is(&one.container.image_id))
+        {
+            return Err(Error::Invalid(format!("image {reference:?} is in use by a container")));
+        }
         let (images, name) = (self.0.images.clone(), reference.to_owned());
         blocking("the removal", move || images.remove(&name)).await
     }

@@ -280,7 +280,12 @@ impl Runtime for Simulated {
     }
 
     async fn stop_container(&self, id: &str, _signal: Option<&str>, grace: Duration) -> Result<()> {
-        if grace.is_zero() {
+        let running = self.container(id).ok().filter(|one| one.state == ContainerState::Running);
+        let delay = running.and_then(|one| Behaviour::of(&one.config, None).stop_delay);
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay.min(grace)).await;
+        }
+        if grace <= delay.unwrap_or_default() {
             self.finish(id, 137, Some(nix::libc::SIGKILL));
         } else {
             self.finish(id, 0, None);

@@ -84,6 +84,11 @@ pub struct Mount {
     pub options: Vec<String>,
 }
 
+impl Mount {
+    /// Option that makes the mounts below the source read-only too.
+    pub const RECURSIVE_READ_ONLY: &str = "rro";
+}
+
 /// A device node of a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
@@ -141,6 +146,17 @@ pub enum Seccomp {
     Profile(serde_json::Value),
 }
 
+/// AppArmor profile of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AppArmor {
+    #[default]
+    Unconfined,
+    /// The default profile of the runtime.
+    RuntimeDefault,
+    /// Name of a profile that is loaded on the node.
+    Localhost(String),
+}
+
 /// Security settings of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecurityContext {
@@ -159,6 +175,8 @@ pub struct SecurityContext {
     pub unmasked_proc: bool,
     #[serde(default)]
     pub seccomp: Seccomp,
+    #[serde(default)]
+    pub apparmor: AppArmor,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -169,6 +187,10 @@ pub struct ContainerConfig {
     pub attempt: u32,
     /// Reference or id of a local image.
     pub image: String,
+    /// Id of the image that the caller has checked. Takes precedence over `image`, which a pull may
+    /// have given to another image since.
+    #[serde(default)]
+    pub image_id: Option<String>,
     /// Replaces the image's entrypoint unless empty.
     pub command: Vec<String>,
     /// Replaces the image's arguments unless empty, or if `command` is set.

@@ -5,6 +5,7 @@ use crate::ctx::Ctx;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use stdx::FailureLog;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -16,6 +17,7 @@ pub(crate) async fn run(ctx: &Ctx) {
     let dir = &ctx.config.images.archives;
     let mut known: HashMap<PathBuf, FileVersion> = HashMap::new();
     let mut imported: HashMap<PathBuf, FileVersion> = HashMap::new();
+    let mut failures: HashMap<PathBuf, FailureLog> = HashMap::new();
     let mut is_first_scan = true;
     loop {
         let found = list(dir);
@@ -26,10 +28,14 @@ pub(crate) async fn run(ctx: &Ctx) {
                 continue;
             }
             // A failed import is retried: the disk may have been full.
-            if import(ctx, path).await {
+            let result = import(ctx, path).await;
+            let new_log = || FailureLog::new(format!("import of image archive {}", path.display()));
+            failures.entry(path.clone()).or_insert_with(new_log).record(&result);
+            if result.is_ok() {
                 imported.insert(path.clone(), *version);
             }
         }
+        failures.retain(|path, _| found.contains_key(path));
         (known, is_first_scan) = (found, false);
         tokio::time::sleep(SCAN_INTERVAL).await;
     }
@@ -46,22 +52,13 @@ fn list(dir: &Path) -> HashMap<PathBuf, FileVersion> {
     versions.collect()
 }
 
-/// Imports and pins the images of an archive; returns whether the import has succeeded.
-async fn import(ctx: &Ctx, path: &Path) -> bool {
-    let archive = path.display().to_string();
-    match ctx.runtime.import_image(path).await {
-        Ok(images) => {
-            for tag in images.iter().flat_map(|image| &image.tags) {
-                tracing::info!(archive, image = tag, "image imported");
-                if let Err(error) = ctx.runtime.pin_image(tag).await {
-                    tracing::warn!(image = tag, error = stdx::chain(&error), "image not pinned");
-                }
-            }
-            true
-        }
-        Err(error) => {
-            tracing::warn!(archive, error = stdx::chain(&error), "image archive not imported");
-            false
+/// Imports and pins the images of an archive.
+async fn import(ctx: &Ctx, path: &Path) -> runtime::Result<()> {
+    for image in ctx.runtime.import_image(path).await? {
+        for tag in &image.tags {
+            ctx.runtime.pin_image(tag).await?;
+            tracing::info!(archive = %path.display(), image = tag, "image imported");
         }
     }
+    Ok(())
 }

@@ -6,6 +6,7 @@ use crate::volume::watched_objects::WatchedObjects;
 use client::events::Type;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use registry::{Credential, Keyring};
+use runtime::image::credential_key;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -57,11 +58,6 @@ pub(super) async fn of_pod(
         events.pod(&pod.pod(), Type::Warning, reason, &note);
     }
     credentials
-}
-
-/// Key of all Pods that have a credential.
-pub(super) fn credential_key(credential: &Credential) -> String {
-    format!("credential:{}", credential.fingerprint())
 }
 
 /// Key of all Pods with the same ServiceAccount.

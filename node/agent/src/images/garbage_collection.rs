@@ -21,10 +21,9 @@ struct ImageRecord {
 
 pub(crate) async fn run(ctx: &Ctx) {
     let mut records: HashMap<String, ImageRecord> = HashMap::new();
+    let mut failures = stdx::FailureLog::new("image garbage collection");
     loop {
-        if let Err(error) = collect(ctx, &mut records).await {
-            tracing::warn!(error = stdx::chain(&error), "image garbage collection failed");
-        }
+        failures.record(&collect(ctx, &mut records).await);
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

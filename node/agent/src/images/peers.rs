@@ -77,7 +77,7 @@ pub(super) fn endpoints(
         }
     };
     let chosen = choose(nodes, &reference, own_name);
-    let key = credential.map(super::credentials::credential_key);
+    let key = credential.map(runtime::image::credential_key);
     let endpoint = |node: &&Arc<Node>| {
         let name = node.metadata.name.as_deref()?;
         let url = format!("https://{}/{BLOBS_PATH}", address(node)?);

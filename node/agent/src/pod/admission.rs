@@ -1,9 +1,10 @@
 //! Admission of Pods by the node, which checks again what the scheduler has decided: a Pod may have
-//! been bound without the scheduler, or the node may have changed since. Pure.
+//! been bound without the scheduler, or the node may have changed since.
 
-use super::spec;
+use super::{security_context, spec};
 use crate::resource_list::{ResourceList, milli_value_of};
 use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod};
+use runtime::{AppArmor, apparmor};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -42,6 +43,32 @@ pub(crate) fn check(pod: &Pod, others: &[Arc<Pod>], capacity: &NodeCapacity) -> 
     exceeds_free_resources(pod, others, capacity)
         .or_else(|| conflicting_host_port(pod, others))
         .or_else(|| forbidden_sysctl(pod))
+        .or_else(|| unenforceable_apparmor(pod, apparmor::is_enabled))
+        .or_else(|| invalid_name(pod))
+}
+
+/// Rejects a Pod with an AppArmor profile on a host without AppArmor, as the kubelet does.
+fn unenforceable_apparmor(pod: &Pod, is_enabled: fn() -> bool) -> Option<Rejection> {
+    spec::containers(pod).iter().find_map(|(_, container)| {
+        let message = match security_context::apparmor(pod, container) {
+            Ok(profile) if profile == AppArmor::Unconfined || is_enabled() => return None,
+            Ok(_) => apparmor::NOT_ENABLED.to_owned(),
+            Err(error) => error.text(),
+        };
+        Some(Rejection { reason: "AppArmor".into(), message })
+    })
+}
+
+/// Rejects names that would lead out of the Pod's directories. No API server has validated those of
+/// a static Pod.
+fn invalid_name(pod: &Pod) -> Option<Rejection> {
+    let containers = spec::containers(pod);
+    let volumes = pod.spec.as_ref()?.volumes.iter().flatten().map(|volume| &volume.name);
+    let names = containers.iter().map(|(_, container)| &container.name).chain(volumes);
+    let mut names = names.chain(&pod.metadata.name).chain(&pod.metadata.namespace);
+    let name = names.find(|name| name.contains('/') || matches!(name.as_str(), "." | ".."))?;
+    let message = format!("{name:?} is not a valid name");
+    Some(Rejection { reason: "UnexpectedAdmissionError".into(), message })
 }
 
 /// Message about a resource of which a Pod requests more than the whole node has.
@@ -240,5 +267,25 @@ mod tests {
         assert_eq!(message, "forbidden sysctl: \"kernel.msgmax\" not allowlisted");
         let (_, message) = with("net.ipv4.tcp_syncookies", true).unwrap();
         assert!(message.ends_with("not allowed with host net enabled"));
+    }
+
+    #[test]
+    fn an_apparmor_profile_needs_a_host_with_apparmor() {
+        let with = |type_: &str| {
+            let context = json!({"appArmorProfile": {"type": type_}});
+            pod(json!({"containers": [{"name": "c"}], "securityContext": context}))
+        };
+        assert_eq!(unenforceable_apparmor(&with("Unconfined"), || false), None);
+        assert_eq!(unenforceable_apparmor(&with("RuntimeDefault"), || true), None);
+        let rejection = unenforceable_apparmor(&with("RuntimeDefault"), || false).unwrap();
+        assert_eq!(rejection.reason, "AppArmor");
+    }
+
+    #[test]
+    fn names_of_containers_and_volumes_are_no_paths() {
+        for (container, volume) in [("..", "v"), ("c", "/data"), ("c", "../v")] {
+            let spec = json!({"containers": [{"name": container}], "volumes": [{"name": volume}]});
+            assert!(check(spec, &[]).unwrap().1.ends_with("is not a valid name"));
+        }
     }
 }

@@ -51,12 +51,11 @@ impl ContainerConfigBuilder<'_> {
         let mut resources = qos::container_resources(self.pod, container, self.memory_capacity);
         let score = resources.oom_score_adj.map(|score| score.max(self.min_oom_score_adj));
         resources.oom_score_adj = score;
-        let mut security = security_context::of_container(self.pod, container);
-        security.seccomp = security_context::seccomp(self.config, self.pod, container)?;
+        let security = security_context::with_profiles(self.config, self.pod, container)?;
         let mut labels = labels(self.pod, &id, container);
         let (mut mounts, mut devices) = (Vec::new(), Vec::new());
         if self.config.create_files {
-            mounts = self.mounts(&id)?;
+            mounts = self.mounts(&id, security.read_only_root)?;
             devices = self.devices(&id)?;
             let (file, mount) = self.message_file(&id)?;
             labels.insert(labels::MESSAGE_FILE.into(), file.to_string_lossy().into_owned());
@@ -66,6 +65,7 @@ impl ContainerConfigBuilder<'_> {
             name: container.name.clone(),
             attempt: self.attempt,
             image: container.image.clone().unwrap_or_default(),
+            image_id: None,
             command: expand_all(container.command.as_ref()),
             args: expand_all(container.args.as_ref()),
             working_dir: container.working_dir.clone().unwrap_or_default(),
@@ -85,19 +85,24 @@ impl ContainerConfigBuilder<'_> {
     }
 
     /// Volumes, then `/etc/hosts` and `/etc/resolv.conf` unless a volume is mounted there.
-    fn mounts(&self, id: &PodId) -> Result<Vec<Mount>> {
+    fn mounts(&self, id: &PodId, read_only_root: bool) -> Result<Vec<Mount>> {
         let dir = self.config.pod_dir(&id.uid);
         let mut mounts = Vec::new();
         for (at, mount) in self.container.volume_mounts.iter().flatten().enumerate() {
             mounts.push(self.volume_mount(&dir, at, mount)?);
         }
-        for (file, target) in [("etc-hosts", "/etc/hosts"), ("resolv.conf", "/etc/resolv.conf")] {
+        // Upstream, the first is a writable mount of the kubelet, the second one of containerd.
+        for (file, target, read_only) in [
+            ("etc-hosts", "/etc/hosts", false),
+            ("resolv.conf", "/etc/resolv.conf", read_only_root),
+        ] {
             let taken = mounts.iter().any(|mount: &Mount| mount.target == Path::new(target));
             let source = dir.join(file);
             if !taken && source.exists() {
                 mounts.push(Mount {
                     source: Some(source),
                     target: target.into(),
+                    read_only,
                     ..Mount::default()
                 });
             }
@@ -118,7 +123,8 @@ impl ContainerConfigBuilder<'_> {
         let volume_devices = self.container.volume_devices.iter().flatten();
         let devices = volume_devices.map(|device| {
             let volume = self.volume(&device.name, &device.device_path)?;
-            let permissions = if volume::is_read_only(volume) { "r" } else { "rwm" };
+            let (read_only, _) = restrictions(&dir, volume)?;
+            let permissions = if read_only { "r" } else { "rwm" };
             Ok(Device {
                 source: volume::path(&dir, volume),
                 target: PathBuf::from(&device.device_path),
@@ -130,6 +136,10 @@ impl ContainerConfigBuilder<'_> {
 
     fn volume_mount(&self, dir: &Path, at: usize, mount: &VolumeMount) -> Result<Mount> {
         let volume = self.volume(&mount.name, &mount.mount_path)?;
+        let (read_only, mut options) = restrictions(dir, volume)?;
+        if security_context::is_recursive_read_only(mount)? {
+            options.push(Mount::RECURSIVE_READ_ONLY.into());
+        }
         let mut source = volume::path(dir, volume);
         if let Some(sub) = self.sub_path(mount)? {
             let container = &self.container.name;
@@ -148,9 +158,9 @@ impl ContainerConfigBuilder<'_> {
         Ok(Mount {
             source: Some(source),
             target: PathBuf::from(&mount.mount_path),
-            read_only: mount.read_only.unwrap_or(false) || volume::is_read_only(volume),
+            read_only: mount.read_only.unwrap_or(false) || read_only,
             propagation: mount.mount_propagation.clone().unwrap_or_default(),
-            options: Vec::new(),
+            options,
         })
     }
 
@@ -184,6 +194,21 @@ impl ContainerConfigBuilder<'_> {
     }
 }
 
+/// Whether a volume is read-only, and its other restrictions, such as `noexec`. A PersistentVolume or
+/// a driver sets them on the node's mount, and runc clears those that are not repeated.
+fn restrictions(pod_dir: &Path, volume: &Volume) -> Result<(bool, Vec<String>)> {
+    let mut options = Vec::new();
+    if volume.persistent_volume_claim.is_some()
+        || volume.ephemeral.is_some()
+        || volume.csi.is_some()
+    {
+        options = volume::mount::restrictions(&volume::path(pod_dir, volume))?;
+    }
+    let read_only = volume::is_read_only(volume) || options.iter().any(|option| option == "ro");
+    options.retain(|option| option != "ro");
+    Ok((read_only, options))
+}
+
 /// The stop signal in the container's spec; empty for the image's.
 fn stop_signal(container: &Container) -> String {
     let lifecycle = container.lifecycle.as_ref();
@@ -210,4 +235,28 @@ pub(crate) fn pod_labels(pod: &Pod, id: &PodId) -> BTreeMap<String, String> {
         (labels::POD_UID.to_owned(), id.uid.clone()),
         (labels::POD_GRACE.to_owned(), spec::grace_seconds(pod).to_string()),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn containers_get_the_restrictions_of_a_volume_and_of_its_mount() {
+        if !nix::unistd::geteuid().is_root() {
+            return;
+        }
+        let dir = crate::testing::Dir::new("restrictions");
+        let inline = json!({"name": "v", "csi": {"driver": "d", "readOnly": true}});
+        assert!(restrictions(dir.path(), &from_value(inline).unwrap()).unwrap().0);
+        let claim = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
+        let claim: Volume = from_value(claim).unwrap();
+        let (at, options) =
+            (volume::path(dir.path(), &claim), ["nosuid", "nodev"].map(String::from));
+        volume::mount::tmpfs(&at, None).unwrap();
+        assert_eq!(restrictions(dir.path(), &claim).unwrap(), (false, options.to_vec()));
+        volume::mount::make_read_only(&at).unwrap();
+        assert_eq!(restrictions(dir.path(), &claim).unwrap(), (true, options.to_vec()));
+    }
 }

@@ -3,16 +3,25 @@
 use super::spec;
 use crate::config::Config;
 use crate::error::{Error, Result};
-use k8s_openapi::api::core::v1::{Container, Pod, SeccompProfile};
-use runtime::{RunAs, Seccomp, SecurityContext};
-use std::path::Path;
+use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, SeccompProfile, VolumeMount};
+use runtime::{AppArmor, RunAs, Seccomp, SecurityContext};
+use std::path::{Component, Path};
+use std::sync::LazyLock;
+
+/// Prefix of the annotation with a container's AppArmor profile.
+const APPARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
+/// Whether the kernel has `mount_setattr`, which came with Linux 5.12.
+static HAS_RECURSIVE_READ_ONLY: LazyLock<bool> = LazyLock::new(|| {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).ge([5, 12])
+});
 
 /// Converts a user or group id, which the API server has validated.
 fn id_from(value: i64) -> Option<u32> {
     u32::try_from(value).ok()
 }
 
-/// The runtime's security context of a container, without its seccomp profile.
+/// The runtime's security context of a container, without its profiles.
 pub(crate) fn of_container(pod: &Pod, container: &Container) -> SecurityContext {
     let pod_level = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     let own = container.security_context.as_ref();
@@ -47,12 +56,81 @@ pub(crate) fn of_container(pod: &Pod, container: &Container) -> SecurityContext 
         add_capabilities: list(capabilities.and_then(|all| all.add.as_ref())),
         drop_capabilities: list(capabilities.and_then(|all| all.drop.as_ref())),
         unmasked_proc: own.and_then(|own| own.proc_mount.as_deref()) == Some("Unmasked"),
-        seccomp: Seccomp::Unconfined,
+        ..SecurityContext::default()
     }
 }
 
+/// The complete security context of a container. Fails if a setting can't be applied.
+pub(crate) fn with_profiles(
+    config: &Config,
+    pod: &Pod,
+    container: &Container,
+) -> Result<SecurityContext> {
+    let is_enforcing = || std::fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"1");
+    // As upstream, the options mean nothing on a host without SELinux.
+    if is_confined_by_selinux(pod, container) && is_enforcing() {
+        return Err(Error::Pod(
+            "seLinuxOptions are not supported: this node sets no labels".into(),
+        ));
+    }
+    let (seccomp, apparmor) = (seccomp(config, pod, container)?, apparmor(pod, container)?);
+    Ok(SecurityContext { seccomp, apparmor, ..of_container(pod, container) })
+}
+
+/// Whether a container asks for an SELinux label other than that of privileged ones.
+fn is_confined_by_selinux(pod: &Pod, container: &Container) -> bool {
+    let own = container.security_context.as_ref().and_then(|own| own.se_linux_options.as_ref());
+    let pod_level = || pod.spec.as_ref()?.security_context.as_ref()?.se_linux_options.as_ref();
+    let Some(options) = own.or_else(pod_level) else { return false };
+    let parts = [&options.user, &options.role, &options.type_, &options.level];
+    parts.into_iter().flatten().any(|part| !part.is_empty())
+        && options.type_.as_deref() != Some("spc_t")
+        && !of_container(pod, container).privileged
+}
+
+/// The AppArmor profile of a container: its own, its annotation, or the Pod's, in the order of
+/// upstream's `apparmor.GetProfile`.
+pub(crate) fn apparmor(pod: &Pod, container: &Container) -> Result<AppArmor> {
+    let as_annotation = |profile: &AppArmorProfile| match profile.type_.as_str() {
+        "Unconfined" => "unconfined".to_owned(),
+        "RuntimeDefault" => "runtime/default".to_owned(),
+        "Localhost" => format!("localhost/{}", profile.localhost_profile.as_deref().unwrap_or("")),
+        other => other.to_owned(),
+    };
+    let own = container.security_context.as_ref().and_then(|own| own.app_armor_profile.as_ref());
+    let annotation = spec::annotation(pod, &format!("{APPARMOR_ANNOTATION}{}", container.name));
+    let annotation = annotation.filter(|text| !text.is_empty()).map(str::to_owned);
+    let pod_level = || pod.spec.as_ref()?.security_context.as_ref()?.app_armor_profile.as_ref();
+    let profile = own.map(as_annotation).or(annotation).or_else(|| pod_level().map(as_annotation));
+    match profile.as_deref().unwrap_or("unconfined") {
+        "unconfined" => Ok(AppArmor::Unconfined),
+        "runtime/default" => Ok(AppArmor::RuntimeDefault),
+        text => {
+            let name = text.strip_prefix("localhost/").filter(|name| !name.trim().is_empty());
+            let invalid =
+                || Error::Pod(format!("Cannot enforce AppArmor: invalid profile {text:?}"));
+            Ok(AppArmor::Localhost(name.ok_or_else(invalid)?.to_owned()))
+        }
+    }
+}
+
+/// Whether the mounts below a volume are read-only too, as the kubelet's `resolveRecursiveReadOnly`.
+pub(crate) fn is_recursive_read_only(mount: &VolumeMount) -> Result<bool> {
+    let propagates = !matches!(mount.mount_propagation.as_deref(), None | Some("None"));
+    let problem = match mount.recursive_read_only.as_deref() {
+        None | Some("Disabled") => return Ok(false),
+        _ if mount.read_only != Some(true) => "read-only",
+        _ if propagates => "compatible with mount propagation",
+        Some("IfPossible") => return Ok(*HAS_RECURSIVE_READ_ONLY),
+        Some("Enabled") if *HAS_RECURSIVE_READ_ONLY => return Ok(true),
+        Some(_) => "supported by the runtime",
+    };
+    let request = format!("volume {:?} requested recursive read-only mode", mount.name);
+    Err(Error::Pod(format!("{request}, but it is not {problem}")))
+}
+
 /// Reads the seccomp profile of a container.
-pub(crate) fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Result<Seccomp> {
+fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Result<Seccomp> {
     let pod_level = pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     let pod_level = pod_level.and_then(|pod_level| pod_level.seccomp_profile.as_ref());
     let own = container.security_context.as_ref();
@@ -60,19 +138,36 @@ pub(crate) fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Resu
     let Some(SeccompProfile { type_, localhost_profile }) = own.or(pod_level) else {
         return Ok(Seccomp::Unconfined);
     };
+    // No API server has validated a static Pod.
+    let descends = |name: &str| {
+        Path::new(name)
+            .components()
+            .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+    };
     match (type_.as_str(), localhost_profile) {
+        ("Unconfined", _) => Ok(Seccomp::Unconfined),
         ("RuntimeDefault", _) => Ok(Seccomp::RuntimeDefault),
-        ("Localhost", Some(name)) => read_profile(&config.data_dir.join("seccomp").join(name)),
-        _ => Ok(Seccomp::Unconfined),
+        ("Localhost", Some(name)) if descends(name) => {
+            read_profile(&config.data_dir.join("seccomp").join(name))
+        }
+        ("Localhost", _) => {
+            Err(Error::Pod("seccomp localhostProfile must be a descending path".into()))
+        }
+        _ => Err(Error::Pod(format!("unknown seccomp profile type {type_:?}"))),
     }
 }
 
 fn read_profile(path: &Path) -> Result<Seccomp> {
     let text = std::fs::read(path).map_err(Error::io("load seccomp profile", path))?;
-    let profile = serde_json::from_slice(&text);
-    profile.map(Seccomp::Profile).map_err(|error| {
-        Error::Pod(format!("cannot load seccomp profile \"{}\": {error}", path.display()))
-    })
+    let reason = match serde_json::from_slice::<serde_json::Value>(&text) {
+        // runc would run the container without a filter.
+        Ok(profile) if profile["defaultAction"].as_str().is_none_or(str::is_empty) => {
+            "it has no defaultAction".to_owned()
+        }
+        Ok(profile) => return Ok(Seccomp::Profile(profile)),
+        Err(error) => error.to_string(),
+    };
+    Err(Error::Pod(format!("cannot load seccomp profile \"{}\": {reason}", path.display())))
 }
 
 /// Checks `runAsNonRoot`. `image_user` is the `USER` of the image; the error is the message for the
@@ -165,5 +260,65 @@ mod tests {
         assert!(verify(none.clone(), "web").unwrap_err().contains("non-numeric user (web)"));
         assert!(verify(json!(0), "1").unwrap_err().contains("breaks non-root policy"));
         assert!(verify(none, "1000:1000").is_ok() && verify(json!(7), "").is_ok());
+    }
+
+    /// A Pod and its container, with their security contexts and the container's AppArmor annotation.
+    fn pod_with(
+        pod_level: &serde_json::Value,
+        annotation: &str,
+        own: &serde_json::Value,
+    ) -> (Pod, Container) {
+        let annotations = json!({format!("{APPARMOR_ANNOTATION}c"): annotation});
+        let container = json!({"name": "c", "securityContext": own});
+        let pod = json!({"metadata": {"annotations": annotations},
+        "spec": {"securityContext": pod_level, "containers": [container]}});
+        serde_json::from_value(json!([pod, container])).unwrap()
+    }
+
+    #[test]
+    fn the_apparmor_annotation_ranks_between_the_profiles_of_container_and_pod() {
+        let of_type = |type_: &str| json!({"appArmorProfile": {"type": type_}});
+        for (annotation, own, expected) in [
+            ("", json!({}), Some(AppArmor::RuntimeDefault)),
+            ("localhost/web", json!({}), Some(AppArmor::Localhost("web".into()))),
+            ("localhost/web", of_type("Unconfined"), Some(AppArmor::Unconfined)),
+            ("web", json!({}), None),
+            ("", of_type("Localhost"), None),
+        ] {
+            let (pod, container) = pod_with(&of_type("RuntimeDefault"), annotation, &own);
+            assert_eq!(apparmor(&pod, &container).ok(), expected, "{annotation} {own}");
+        }
+    }
+
+    #[test]
+    fn selinux_options_confine_unless_they_are_empty_or_privileged() {
+        for (own, expected) in [
+            (json!({}), true),
+            (json!({"seLinuxOptions": {}}), false),
+            (json!({"seLinuxOptions": {"type": "spc_t"}}), false),
+            (json!({"privileged": true}), false),
+        ] {
+            let (pod, container) =
+                pod_with(&json!({"seLinuxOptions": {"level": "s0:c1"}}), "", &own);
+            assert_eq!(is_confined_by_selinux(&pod, &container), expected, "{own}");
+        }
+    }
+
+    #[test]
+    fn an_unusable_seccomp_profile_is_an_error() {
+        let dir = crate::testing::Dir::new("seccomp");
+        let config = Config::new("n", "127.0.0.1".parse().unwrap(), dir.path());
+        stdx::file::replace_unsynced(&config.data_dir.join("seccomp/empty"), b"{}", 0o600).unwrap();
+        for (type_, name, expected) in [
+            ("runtimeDefault", None, "unknown seccomp profile type"),
+            ("Localhost", None, "descending path"),
+            ("Localhost", Some("../a"), "descending path"),
+            ("Localhost", Some("empty"), "no defaultAction"),
+        ] {
+            let own = json!({"seccompProfile": {"type": type_, "localhostProfile": name}});
+            let (pod, container) = pod_with(&json!({}), "", &own);
+            let error = with_profiles(&config, &pod, &container).unwrap_err().text();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 }

@@ -77,3 +77,25 @@ async fn the_event_for_an_unsupported_volume_names_its_kind_and_claim() {
                     of kind iscsi (claim \"orders-0\")";
     assert_eq!(node.until_event("pod", "FailedMount").await, expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_starts_while_an_orphan_stops_keeps_its_volumes() {
+    let mut node = Node::start_with("slow-orphan", |config| config.create_files = true);
+    let start = async |node: &Node, name: &str| {
+        let mut spec = long_running();
+        spec["containers"][0]["env"] = json!([{"name": "TRIREME_STOP_DELAY", "value": "20s"}]);
+        node.create_pod(name, spec);
+        node.until_phase(name, "Running").await;
+        let pod = node.api.get("pods", "default", name).unwrap();
+        node.config.pod_dir(pod["metadata"]["uid"].as_str().unwrap())
+    };
+    let orphan = start(&node, "orphan").await;
+    node.stop_agent().await;
+    node.api.delete_now("pods", "default", "orphan");
+    node.start_agent();
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    let new = start(&node, "new").await;
+    assert!(orphan.exists(), "the orphan is still running");
+    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    assert!(new.exists() && !orphan.exists());
+}

@@ -30,7 +30,8 @@ pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result
     }
     directory(dir, 0o755, group)?;
     let link = dir.join(DATA_LINK);
-    let old = fs::read_link(&link).ok();
+    // The target is deleted later, so it counts only if it is an entry of the volume.
+    let old = fs::read_link(&link).ok().filter(|old| old.file_name() == Some(old.as_os_str()));
     if let Some(old) = &old
         && contains_exactly(&dir.join(old), payload, group)
     {
@@ -56,7 +57,7 @@ pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result
     update_links(dir, payload)?;
     if let Some(old) = old.filter(|old| old.as_os_str() != stamp.as_str()) {
         let old = dir.join(old);
-        fs::remove_dir_all(&old).map_err(Error::io("remove", &old))?;
+        runtime::mounts::remove_tree(&old).map_err(Error::io("remove", &old))?;
     }
     Ok(true)
 }
@@ -194,5 +195,15 @@ mod tests {
         for name in ["../x", "/etc/x", "..data", "a/../../x", ""] {
             assert!(write(dir.path(), &payload(&[(name, "1")]), None).is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn an_update_deletes_nothing_outside_of_the_volume() {
+        let dir = crate::testing::Dir::new("atomic-link");
+        let [volume, other] = ["volume", "other"].map(|name| dir.path().join(name));
+        fs::create_dir(&volume).and_then(|()| fs::create_dir(&other)).unwrap();
+        symlink("../other", volume.join(DATA_LINK)).unwrap();
+        write(&volume, &payload(&[("a", "1")]), None).unwrap();
+        assert!(other.exists() && volume.join("a").exists());
     }
 }

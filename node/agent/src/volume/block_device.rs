@@ -6,7 +6,7 @@
 use super::{command, mount};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Directory in the Pod's one. Each file in it holds the path of a backing file.
@@ -16,12 +16,9 @@ const DEFAULT_FS_TYPE: &str = "ext4";
 /// Held while loop devices are attached and detached, because all agents of this process share the
 /// kernel's loop devices.
 static LOOP_DEVICES: Mutex<()> = Mutex::new(());
-
-/// Bind-mounts a device at `at`.
-pub(crate) fn bind(device: &Path, at: &Path) -> Result<()> {
-    File::create(at).map_err(Error::io("create", at))?;
-    mount::bind(device, at)
-}
+/// Held from examining a device to formatting it, so that the second of two Pods finds the file
+/// system of the first.
+static FORMATTING: Mutex<()> = Mutex::new(());
 
 /// Mounts a regular file as a block device at `at`, for the Pod with the directory `pod_dir`.
 pub(crate) fn bind_file(file: &Path, at: &Path, pod_dir: &Path) -> Result<()> {
@@ -32,7 +29,7 @@ pub(crate) fn bind_file(file: &Path, at: &Path, pod_dir: &Path) -> Result<()> {
     fs::write(&record, file.as_os_str().as_encoded_bytes()).map_err(Error::io("write", &record))?;
     let options = ["--nooverlap", "--find", "--show"].map(AsRef::as_ref);
     let device = command::run("losetup", &[&options[..], &[file.as_os_str()]].concat())?;
-    bind(Path::new(&device), at)
+    mount::bind(Path::new(&device), at)
 }
 
 /// Detaches the loop devices of a Pod whose volumes are unmounted, except those that other Pods
@@ -78,6 +75,7 @@ fn backing_files(pod_dir: &Path) -> Vec<PathBuf> {
 
 /// Creates a file system on an empty device; returns the type of the file system.
 pub(crate) fn format(device: &Path, fs_type: Option<&str>) -> Result<String> {
+    let _guard = FORMATTING.lock();
     let path = device.to_string_lossy();
     let fs_type = fs_type.filter(|kind| !kind.is_empty());
     let arguments = ["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "export", &path];
@@ -114,8 +112,8 @@ fn existing_file_system(
             refuse(format!("holds a file system of type {kind}, the volume needs {fs_type}"))
         }
         (None, _) if value("PTTYPE=").is_some() => refuse("holds partitions".into()),
-        // `blkid` exits with 2 when it has found nothing.
-        (None, Some(2)) => Ok(None),
+        // `blkid` exits with 2 when it has found nothing, but also when it could not look.
+        (None, Some(2)) if complaint.is_empty() => Ok(None),
         (None, _) => refuse(format!("can't be examined: blkid: {complaint}")),
     }
 }
@@ -142,5 +140,12 @@ mod tests {
         );
         assert!(existing_file_system(8, "", None).is_err(), "ambiguous");
         assert!(existing_file_system(4, "", None).is_err(), "failed");
+    }
+
+    #[test]
+    fn a_device_that_cannot_be_opened_is_not_taken_for_empty() {
+        let dir = crate::testing::Dir::new("unreadable-device");
+        let error = format(&dir.path().join("missing"), None).unwrap_err().text();
+        assert!(error.contains("can't be examined"), "{error}");
     }
 }

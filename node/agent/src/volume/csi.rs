@@ -232,6 +232,7 @@ async fn unmount_one(ctx: &Ctx, dir: &Path, record: &Published) -> Result<()> {
 /// register only some time after the agent's start.
 pub(crate) async fn unmount_orphans(ctx: &Ctx, pods: &PodManager) {
     let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+    let mut failures = stdx::FailureLog::new("unmounting volumes of orphaned pods");
     loop {
         let uids = published::uids(&ctx.config).unwrap_or_else(|error| {
             tracing::warn!(error = error.text(), "published volumes not read");
@@ -240,11 +241,12 @@ pub(crate) async fn unmount_orphans(ctx: &Ctx, pods: &PodManager) {
         let mut are_left = false;
         for uid in uids.iter().filter(|uid| pods.get(uid).is_none()) {
             if let Err(error) = unmount(ctx, uid).await {
-                tracing::warn!(uid, error = error.text(), "volumes of orphaned pod not unmounted");
+                failures.failed(format!("pod {uid}: {}", error.text()));
                 are_left = true;
             }
         }
         if !are_left {
+            failures.succeeded();
             return;
         }
         backoff.sleep().await;
@@ -330,15 +332,9 @@ impl VolumeMount<'_> {
     /// Binds the published volume into the Pod's directory.
     fn bind(&self) -> Result<()> {
         let source = self.dir().join(published::MOUNT);
-        if let Some(parent) = self.at.parent() {
-            fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
-        }
-        if self.volume.access.is_block {
-            fs::File::create(self.at).map_err(Error::io("create", self.at))?;
-        } else {
-            fs::create_dir_all(self.at).map_err(Error::io("create", self.at))?;
-        }
-        mount::bind(&source, self.at)
+        mount::bind(&source, self.at)?;
+        // Drivers may ignore the flag of the call.
+        if self.read_only { mount::make_read_only(self.at) } else { Ok(()) }
     }
 }
 

@@ -4,7 +4,6 @@
 use super::{block_device, mount};
 use crate::error::{Error, Result};
 use std::fs::{self, Permissions};
-use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -35,10 +34,8 @@ impl LocalProvisioner {
         if !self.create_files {
             return Ok(path);
         }
-        fs::create_dir_all(&self.root).map_err(Error::io("create", &self.root))?;
         // Other users of the machine must not read the data of Pods.
-        let private = Permissions::from_mode(0o700);
-        fs::set_permissions(&self.root, private).map_err(Error::io("set mode of", &self.root))?;
+        stdx::file::create_private_dir(&self.root).map_err(Error::io("create", &self.root))?;
         Ok(path)
     }
 
@@ -75,17 +72,7 @@ impl LocalProvisioner {
             let point = point.path.display();
             return Err(Error::Pod(format!("volume {name} not deleted: {point} is mounted in it")));
         }
-        let removed = match fs::symlink_metadata(&path) {
-            Ok(meta) if meta.is_dir() => fs::remove_dir_all(&path),
-            Ok(_) => fs::remove_file(&path),
-            Err(error) => Err(error),
-        };
-        match removed {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::io("remove", &path)(error))
-            }
-            _ => Ok(()),
-        }
+        runtime::mounts::remove_tree(&path).map_err(Error::io("remove", &path))
     }
 }
 

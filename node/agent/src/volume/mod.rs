@@ -84,8 +84,10 @@ pub(crate) fn path(pod_dir: &Path, volume: &Volume) -> PathBuf {
 pub(crate) fn is_read_only(volume: &Volume) -> bool {
     let claimed = volume.persistent_volume_claim.as_ref();
     let is_read_only_claim = claimed.is_some_and(|source| source.read_only == Some(true));
-    // The agent replaces the files of the others.
     is_read_only_claim
+        || volume.csi.as_ref().is_some_and(|source| source.read_only == Some(true))
+        || volume.nfs.as_ref().is_some_and(|source| source.read_only == Some(true))
+        // The agent replaces the files of the others.
         || volume.config_map.is_some()
         || volume.secret.is_some()
         || volume.downward_api.is_some()
@@ -301,12 +303,7 @@ pub(crate) async fn remove(ctx: &Ctx, uid: &str) -> Result<()> {
         mount::unmount_below(&pod_dir)?;
         block_device::detach(&pod_dir)?;
         persistent_volume::remove_mount_points(&pod_dir)?;
-        match std::fs::remove_dir_all(&pod_dir) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::io("remove", &pod_dir)(error))
-            }
-            _ => Ok(()),
-        }
+        runtime::mounts::remove_tree(&pod_dir).map_err(Error::io("remove", &pod_dir))
     });
     removal.await.map_err(|_| Error::Pod("removing volumes panicked".into()))??;
     csi::unmount(ctx, uid).await

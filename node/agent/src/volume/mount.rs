@@ -1,10 +1,19 @@
 //! Mounts of volumes: tmpfs, bind mounts, the mount table, and unmounting.
 
 use crate::error::{Error, Result};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MsFlags, mount};
+use runtime::mounts::{self, MountPoint};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+/// Mount options that protect. A remount clears those that it does not repeat.
+const RESTRICTIONS: [(&str, MsFlags); 4] = [
+    ("ro", MsFlags::MS_RDONLY),
+    ("nodev", MsFlags::MS_NODEV),
+    ("noexec", MsFlags::MS_NOEXEC),
+    ("nosuid", MsFlags::MS_NOSUID),
+];
 
 /// Mounts a tmpfs, unless a file system is mounted there already.
 pub(crate) fn tmpfs(dir: &Path, max_bytes: Option<i64>) -> Result<()> {
@@ -18,15 +27,44 @@ pub(crate) fn tmpfs(dir: &Path, max_bytes: Option<i64>) -> Result<()> {
         .map_err(Error::io("mount tmpfs at", dir))
 }
 
-/// Bind-mounts `source` at `target`, which must exist.
+/// Bind-mounts `source` at `target`, which is created if it is missing.
 ///
 /// Later mounts below `source` propagate to `target`, but not the other way round: unmounting the
 /// volumes of a Pod must not unmount file systems of the node.
 pub(crate) fn bind(source: &Path, target: &Path) -> Result<()> {
+    create_mount_point(target, source.is_dir()).map_err(Error::io("create", target))?;
     let none = None::<&str>;
     let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
     mount(Some(source), target, none, flags, none).map_err(Error::io("bind to", target))?;
     make_slave(target)
+}
+
+/// Creates a directory or an empty file. An existing file is not opened: data may be mounted there.
+fn create_mount_point(path: &Path, is_dir: bool) -> std::io::Result<()> {
+    fs::create_dir_all(stdx::file::parent(path))?;
+    let created = if is_dir { fs::create_dir(path) } else { fs::File::create_new(path).map(drop) };
+    match created {
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
+        created => created,
+    }
+}
+
+/// The [`RESTRICTIONS`] of the mount at a path.
+pub(crate) fn restrictions(at: &Path) -> Result<Vec<String>> {
+    let mut options = find(at)?.map(|point| point.options).unwrap_or_default();
+    options.retain(|option| RESTRICTIONS.iter().any(|(name, _)| name == option));
+    Ok(options)
+}
+
+/// Makes a bind mount read-only, or else unmounts it, so that it does not look ready.
+pub(crate) fn make_read_only(at: &Path) -> Result<()> {
+    let remounted = restrictions(at).and_then(|options| {
+        let kept = RESTRICTIONS.iter().filter(|(name, _)| options.iter().any(|one| one == name));
+        let flags = MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+        let (flags, none) = (kept.fold(flags, |all, (_, flag)| all | *flag), None::<&str>);
+        mount(none, at, none, flags, none).map_err(Error::io("make read-only", at))
+    });
+    remounted.inspect_err(|_| drop(mounts::unmount(at)))
 }
 
 /// Makes the mounts at and below `target` slaves: they receive mounts of the node and propagate
@@ -41,7 +79,7 @@ pub(crate) fn make_slave(target: &Path) -> Result<()> {
 /// the file system around it is shared, as systemd configures it.
 pub(crate) fn share(dir: &Path) -> Result<()> {
     let dir = dir.canonicalize().map_err(Error::io("resolve", dir))?;
-    let table = mount_table()?;
+    let table = mounts::table().map_err(Error::io("find the mount of", &dir))?;
     // Of several mounts at one path, the last one is visible.
     let around = table.iter().filter(|point| dir.starts_with(&point.path));
     let around = around.max_by_key(|point| point.path.components().count());
@@ -61,73 +99,23 @@ fn is_mount_point(dir: &Path) -> bool {
     dir.parent().is_some_and(|parent| device(parent) != device(dir))
 }
 
-pub(crate) struct MountPoint {
-    pub(crate) path: PathBuf,
-    pub(crate) fs_type: String,
-    /// Whether mounts below it propagate to other mount namespaces.
-    is_shared: bool,
-}
-
 /// Mount points at and below a path, outermost first.
 pub(crate) fn mount_points(at: &Path) -> Result<Vec<MountPoint>> {
-    let Some(at) = resolve_parent(at) else { return Ok(Vec::new()) };
-    let mut points = mount_table()?;
-    points.retain(|point| point.path.starts_with(&at));
-    points.sort_by_key(|point| point.path.components().count());
-    Ok(points)
+    mounts::at_and_below(at).map_err(Error::io("find the mounts in", at))
 }
 
-fn mount_table() -> Result<Vec<MountPoint>> {
-    let table = Path::new("/proc/self/mountinfo");
-    let text = fs::read_to_string(table).map_err(Error::io("read", table))?;
-    Ok(text.lines().filter_map(parse_mount_point).collect())
-}
-
-/// Resolves the links in a path except in its last component, whose file server may be unreachable.
-fn resolve_parent(path: &Path) -> Option<PathBuf> {
-    Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))
-}
-
-/// Parses a line of `/proc/self/mountinfo`.
-fn parse_mount_point(line: &str) -> Option<MountPoint> {
-    let (mount, source) = line.split_once(" - ")?;
-    let mut fields = mount.split(' ').skip(4);
-    let path = unescape(fields.next()?);
-    let is_shared = fields.skip(1).any(|tag| tag.starts_with("shared:"));
-    Some(MountPoint { path, fs_type: source.split(' ').next()?.to_owned(), is_shared })
+fn find(at: &Path) -> Result<Option<MountPoint>> {
+    mounts::at(at).map_err(Error::io("find the mount at", at))
 }
 
 /// Whether anything is mounted at a path, also if it is a bind mount of the same file system.
 pub(crate) fn is_mounted(at: &Path) -> Result<bool> {
-    let Some(at) = resolve_parent(at) else { return Ok(false) };
-    Ok(mount_points(&at)?.iter().any(|point| point.path == at))
+    Ok(find(at)?.is_some())
 }
 
-/// Unmounts everything below a directory, innermost first. Fails if something stays mounted,
-/// because the caller removes the directory, which would delete the mounted files.
+/// Unmounts everything below a directory. Fails if something stays mounted.
 pub(crate) fn unmount_below(dir: &Path) -> Result<()> {
-    let Ok(dir) = dir.canonicalize() else { return Ok(()) };
-    for MountPoint { path, .. } in
-        mount_points(&dir)?.iter().rev().filter(|point| point.path != dir)
-    {
-        match umount2(path, MntFlags::MNT_DETACH) {
-            Ok(()) | Err(nix::Error::EINVAL | nix::Error::ENOENT) => {}
-            Err(error) => return Err(Error::io("unmount", path)(error)),
-        }
-    }
-    match mount_points(&dir)?.iter().find(|point| point.path != dir) {
-        Some(point) => Err(Error::io("unmount", &point.path)(nix::Error::EBUSY)),
-        None => Ok(()),
-    }
-}
-
-/// Decodes a path of the mount table, in which a space is `\040`.
-fn unescape(text: &str) -> PathBuf {
-    let mut path = text.to_owned();
-    for (code, plain) in [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")] {
-        path = path.replace(code, plain);
-    }
-    path.into()
+    mounts::unmount_below(dir).map_err(Error::io("unmount the volumes in", dir))
 }
 
 #[cfg(test)]

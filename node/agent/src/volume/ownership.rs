@@ -1,9 +1,12 @@
 //! `fsGroup`: gives the files of a volume to the Pod's group, with read and write permission.
 
 use crate::error::{Error, Result};
-use std::fs::{self, Metadata, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
-use std::path::Path;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use runtime::mounts::fd_path;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
 
 const FILE_MODE: u32 = 0o660;
 /// With the setgid bit, so that new files belong to the group too.
@@ -13,34 +16,50 @@ const DIRECTORY_MODE: u32 = FILE_MODE | 0o2110;
 /// (`fsGroupChangePolicy: OnRootMismatch`), nothing changes if the directory itself has group and
 /// mode already.
 pub(crate) fn set_fs_group(dir: &Path, group: u32, only_on_mismatch: bool) -> Result<()> {
-    let meta = fs::symlink_metadata(dir).map_err(Error::io("stat", dir))?;
+    let root = File::open(dir).map_err(Error::io("open", dir))?;
+    let meta = root.metadata().map_err(Error::io("stat", dir))?;
     if only_on_mismatch && meta.gid() == group && meta.mode() & DIRECTORY_MODE == DIRECTORY_MODE {
         return Ok(());
     }
-    // The root comes last, so that an interrupted change shows as a mismatch.
-    for entry in fs::read_dir(dir).map_err(Error::io("read", dir))? {
-        let path = entry.map_err(Error::io("read", dir))?.path();
-        let meta = fs::symlink_metadata(&path).map_err(Error::io("stat", &path))?;
-        if meta.is_dir() {
-            set_fs_group(&path, group, false)?;
-        } else {
-            set_group(&path, &meta, group)?;
+    let mut paths = entries(&root, Path::new("")).map_err(Error::io("read", dir))?;
+    while let Some(path) = paths.pop() {
+        match visit(&root, &path, group) {
+            // Another Pod may be using the volume.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            below => paths.extend(below.map_err(Error::io("change group of", &dir.join(path)))?),
         }
     }
-    set_group(dir, &meta, group)
+    // The root comes last, so that an interrupted change shows as a mismatch.
+    set_group(&root, group).map_err(Error::io("change group of", dir))
 }
 
-fn set_group(path: &Path, meta: &Metadata, group: u32) -> Result<()> {
+/// Changes one file; returns the entries of a directory. The file is opened without following links,
+/// because a running Pod can replace any part of its path by a link to a file of the node.
+fn visit(root: &File, path: &Path, group: u32) -> io::Result<Vec<PathBuf>> {
+    let how = OpenHow::new()
+        .flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    let file = File::from(openat2(root, path, how)?);
+    set_group(&file, group)?;
+    if file.metadata()?.is_dir() { entries(&file, path) } else { Ok(Vec::new()) }
+}
+
+fn entries(dir: &File, path: &Path) -> io::Result<Vec<PathBuf>> {
+    fs::read_dir(fd_path(dir))?.map(|entry| Ok(path.join(entry?.file_name()))).collect()
+}
+
+fn set_group(file: &File, group: u32) -> io::Result<()> {
+    let meta = file.metadata()?;
     if meta.gid() != group {
-        lchown(path, None, Some(group)).map_err(Error::io("change group of", path))?;
+        // For an open link, this path denotes the link itself.
+        chown(fd_path(file), None, Some(group))?;
     }
     let required = if meta.is_dir() { DIRECTORY_MODE } else { FILE_MODE };
     if meta.is_symlink() || meta.mode() & required == required && meta.gid() == group {
         return Ok(());
     }
     // `chown` may have cleared the setgid bit.
-    let mode = Permissions::from_mode(meta.mode() & 0o7777 | required);
-    fs::set_permissions(path, mode).map_err(Error::io("set mode of", path))
+    fs::set_permissions(fd_path(file), Permissions::from_mode(meta.mode() & 0o7777 | required))
 }
 
 #[cfg(test)]
@@ -70,5 +89,20 @@ mod tests {
         assert_eq!(mode("deep/file"), 0o604, "the root matches");
         set_fs_group(&root, group, false).unwrap();
         assert_eq!(mode("deep/file"), 0o664);
+    }
+
+    #[test]
+    fn links_are_not_followed_even_if_they_replace_a_listed_directory() {
+        if !nix::unistd::geteuid().is_root() {
+            return;
+        }
+        let dir = crate::testing::Dir::new("ownership-links");
+        let [root, outside] = ["volume", "outside"].map(|name| dir.path().join(name));
+        fs::create_dir(&root).and_then(|()| fs::write(&outside, "")).unwrap();
+        std::os::unix::fs::symlink(dir.path(), root.join("link")).unwrap();
+        set_fs_group(&root, 7, false).unwrap();
+        assert!(visit(&File::open(&root).unwrap(), Path::new("link/outside"), 7).is_err());
+        let group = |path: &Path| path.symlink_metadata().unwrap().gid();
+        assert_eq!([group(&root.join("link")), group(dir.path()), group(&outside)], [7, 0, 0]);
     }
 }

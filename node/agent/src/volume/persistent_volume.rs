@@ -110,7 +110,7 @@ impl VolumeMount {
         };
         let kind = fs::metadata(path).map_err(Error::io("stat", path))?.file_type();
         if kind.is_block_device() {
-            return block_device::bind(path, &self.at);
+            return mount::bind(path, &self.at);
         }
         if kind.is_file() {
             return block_device::bind_file(path, &self.at, &self.pod_dir);
@@ -175,11 +175,6 @@ impl VolumeMount {
         if !path.exists() {
             fs::create_dir_all(path).map_err(Error::io("create", path))?;
         }
-        if path.is_dir() {
-            fs::create_dir_all(&self.at).map_err(Error::io("create", &self.at))?;
-        } else {
-            fs::File::create(&self.at).map_err(Error::io("create", &self.at))?;
-        }
         mount::bind(path, &self.at)
     }
 
@@ -228,6 +223,10 @@ fn mount_nfs(source: &NFSVolumeSource, options: &[String], at: &Path) -> Result<
 
 /// Mounts with the node's `mount` program, which supports the options of all file systems. Errors have upstream's text.
 fn mount_by_program(args: &[&str], source: &Path, at: &Path) -> Result<()> {
+    // The program would take it for an option.
+    if source.to_string_lossy().starts_with('-') {
+        return Err(Error::Pod(format!("invalid mount source {}", source.display())));
+    }
     let mut all: Vec<&std::ffi::OsStr> = args.iter().map(AsRef::as_ref).collect();
     all.extend([source.as_os_str(), at.as_os_str()]);
     let (code, output, errors) = command::output("mount", &all)?;
@@ -310,5 +309,12 @@ mod tests {
         fs::remove_file(mount_point.join("precious")).unwrap();
         remove_mount_points(dir.path()).unwrap();
         assert!(!mount_point.exists());
+    }
+
+    #[test]
+    fn the_source_of_a_mount_cannot_be_an_option() {
+        let dir = crate::testing::Dir::new("mount-option");
+        let error = mount_by_program(&[], Path::new("--version"), dir.path()).unwrap_err();
+        assert_eq!(error.text(), "invalid mount source --version");
     }
 }

@@ -8,8 +8,8 @@ use super::mount;
 use crate::error::{Error, Result};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::stat::{Mode, mkdirat};
+use runtime::mounts::{self, fd_path};
 use std::fs::{self, File};
-use std::os::fd::AsRawFd;
 use std::path::{Component, Path, PathBuf};
 
 /// Mounts the path `sub` of a volume at `target`, and creates it as a directory if it does not
@@ -31,17 +31,10 @@ pub(crate) fn prepare(volume: &Path, sub: &str, target: &Path) -> Result<PathBuf
         nix::Error::EXDEV => Error::Pod(format!("subPath {sub:?} leads out of the volume")),
         error => Error::io("open", &volume.join(sub))(error),
     })?;
-    let is_dir = found.metadata().map_err(Error::io("stat", &volume.join(sub)))?.is_dir();
-    if let Some(parent) = target.parent() {
-        fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
-    }
-    if is_dir {
-        fs::create_dir_all(target).map_err(Error::io("create", target))?;
-    } else {
-        File::create(target).map_err(Error::io("create", target))?;
-    }
-    let source = PathBuf::from(format!("/proc/self/fd/{}", found.as_raw_fd()));
-    mount::bind(&source, target)?;
+    // A failed start of the container leaves its mount, whose source may have been replaced since.
+    let cleared = mounts::unmount(target).and_then(|()| mounts::remove_tree(target));
+    cleared.map_err(Error::io("remove", target))?;
+    mount::bind(&fd_path(&found), target)?;
     Ok(target.to_owned())
 }
 
@@ -67,8 +60,7 @@ fn create_dirs(root: &File, path: &Path) -> Result<()> {
         match mkdirat(&parent, Path::new(part.as_os_str()), Mode::from_bits_truncate(0o750)) {
             Ok(()) => {
                 let new = open(root, &created).map_err(Error::io("open", &created))?;
-                let new = PathBuf::from(format!("/proc/self/fd/{}", new.as_raw_fd()));
-                fs::set_permissions(&new, mode.clone())
+                fs::set_permissions(fd_path(&new), mode.clone())
                     .map_err(Error::io("set mode of", &created))?;
             }
             Err(nix::Error::EEXIST) => {}
@@ -104,5 +96,22 @@ mod tests {
         create_dirs(&root, Path::new("new/deep")).unwrap();
         let mode = |path: &str| fs::metadata(volume.join(path)).unwrap().permissions();
         assert_eq!(mode("new/deep"), mode(""));
+    }
+
+    #[test]
+    fn a_repeated_mount_keeps_the_data_and_replaces_the_earlier_one() {
+        if !nix::unistd::geteuid().is_root() {
+            return;
+        }
+        let dir = crate::testing::Dir::new("subpath-retry");
+        let (volume, target) = (dir.path().join("volume"), dir.path().join("target"));
+        fs::create_dir_all(volume.join("dir")).unwrap();
+        fs::write(volume.join("dir/db"), "rows").unwrap();
+        for sub in ["dir/db", "dir/db", "dir", "dir", "dir/db"] {
+            prepare(&volume, sub, &target).unwrap();
+            assert_eq!(fs::read_to_string(volume.join("dir/db")).unwrap(), "rows");
+            assert_eq!(mount::mount_points(&target).unwrap().len(), 1);
+        }
+        assert_eq!(fs::read_to_string(&target).unwrap(), "rows");
     }
 }

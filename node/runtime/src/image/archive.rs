@@ -4,8 +4,10 @@
 //! exist, `manifest.json` is used, because it contains complete names.
 
 use super::blobs::Blobs;
-use super::manifest::{self, Config, Descriptor, Document, MAX_DEPTH, chain_ids};
-use super::{Record, compression, digest, layer_name, layers, reference};
+use super::manifest::{
+    self, Config, Descriptor, Document, MAX_DEPTH, MAX_DOCUMENT_BYTES, chain_ids,
+};
+use super::{Record, compression, digest, layer_name, layers, reference, tar_entries};
 use crate::error::Doing;
 use crate::{Error, Image, Result};
 use serde::Deserialize;
@@ -68,14 +70,16 @@ pub(super) fn read(
 fn extract(path: &Path, temp_dir: &Path) -> std::io::Result<HashMap<String, PathBuf>> {
     let mut files = HashMap::new();
     let mut links = Vec::new();
-    let mut tar = tar::Archive::new(compression::open(path)?);
-    for (number, entry) in tar.entries()?.enumerate() {
-        let mut entry = entry?;
+    let mut number = 0_u64;
+    tar_entries::for_each(compression::open(path)?, |mut entry| {
+        number += 1;
         let name = normalize_path(&entry.path()?);
         let kind = entry.header().entry_type();
         if kind.is_file() {
             let target = temp_dir.join(number.to_string());
-            std::io::copy(&mut entry, &mut fs::File::create(&target)?)?;
+            // The file of an earlier attempt may be linked into the store.
+            crate::mounts::remove_tree(&target)?;
+            std::io::copy(&mut entry, &mut fs::File::create_new(&target)?)?;
             files.insert(name, target);
         } else if let (true, Some(to)) =
             (kind.is_symlink() || kind.is_hard_link(), entry.link_name()?)
@@ -88,7 +92,8 @@ fn extract(path: &Path, temp_dir: &Path) -> std::io::Result<HashMap<String, Path
             };
             links.push((name, to));
         }
-    }
+        Ok(())
+    })?;
     for (name, to) in links {
         if let Some(target) = files.get(&to).cloned() {
             files.insert(name, target);
@@ -279,6 +284,9 @@ impl Archive<'_> {
 
     fn bytes(&self, name: &str) -> Result<Vec<u8>> {
         let file = self.file(name)?;
+        if fs::metadata(file).is_ok_and(|meta| meta.len() > MAX_DOCUMENT_BYTES) {
+            return Err(self.invalid(&format!("{name} has more than {MAX_DOCUMENT_BYTES} bytes")));
+        }
         fs::read(file).doing(|| format!("read {}", file.display()))
     }
 

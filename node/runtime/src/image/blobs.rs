@@ -59,11 +59,15 @@ impl Blobs {
             return Ok(());
         }
         fs::create_dir_all(&self.dir).doing(|| format!("create {}", self.dir.display()))?;
-        let copy = path.with_extension("new");
-        if owned && fs::hard_link(file, &path).is_ok() {
+        let sync = |path: &Path| File::open(path)?.sync_all();
+        if owned && sync(file).and_then(|()| fs::hard_link(file, &path)).is_ok() {
             return Ok(());
         }
-        let copied = fs::copy(file, &copy).and_then(|_| fs::rename(&copy, &path));
+        let copied = tempfile::NamedTempFile::new_in(&self.dir).and_then(|copy| {
+            fs::copy(file, &copy)?;
+            sync(copy.path())?;
+            Ok(copy.into_temp_path().persist(&path)?)
+        });
         copied.doing(|| format!("store {}", path.display()))
     }
 
@@ -112,6 +116,8 @@ impl Blobs {
 enum BlobFile {
     Complete(File),
     Partial(Flock<File>),
+    /// The blob is stored, but not read: the download is only verified.
+    Withheld,
 }
 
 /// A blob that may have to be downloaded.
@@ -124,6 +130,16 @@ pub(super) struct PendingBlob {
 }
 
 impl PendingBlob {
+    /// Makes all bytes come from the download, for a pull that has no right to the stored ones.
+    pub(super) fn withhold(&mut self) -> Result<()> {
+        self.stored = 0;
+        if let BlobFile::Partial(file) = &self.file {
+            return file.set_len(0).doing(|| format!("restart the download of {}", self.digest));
+        }
+        self.file = BlobFile::Withheld;
+        Ok(())
+    }
+
     /// Returns a reader of the whole blob. Missing bytes come from `chunks` and are stored.
     pub(super) fn into_reader(self, size: u64, chunks: Receiver<Bytes>) -> BlobReader {
         let hasher = Sha256::new();
@@ -156,6 +172,7 @@ impl Read for BlobReader {
             match &mut self.blob.file {
                 BlobFile::Complete(file) => file.read(buffer)?,
                 BlobFile::Partial(file) => file.read(buffer)?,
+                BlobFile::Withheld => 0,
             }
         } else {
             if self.chunk.is_empty()
@@ -188,20 +205,21 @@ impl BlobReader {
         let found = name_digest(&self.hasher.finalize_reset());
         let partial = self.blob.path.with_extension(PARTIAL_EXTENSION);
         if found != self.blob.digest {
-            let damaged = if matches!(self.blob.file, BlobFile::Complete(_)) {
-                &self.blob.path
-            } else {
-                &partial
-            };
             // The next attempt starts from the beginning.
-            fs::remove_file(damaged)?;
+            match self.blob.file {
+                BlobFile::Complete(_) => fs::remove_file(&self.blob.path)?,
+                BlobFile::Partial(_) => fs::remove_file(&partial)?,
+                BlobFile::Withheld => {}
+            }
             let reason = format!("blob {} has digest {found}", self.blob.digest);
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         self.verified = true;
-        match self.blob.file {
-            BlobFile::Partial(_) => fs::rename(partial, &self.blob.path),
-            BlobFile::Complete(_) => Ok(()),
+        match &self.blob.file {
+            BlobFile::Partial(file) => {
+                file.sync_all().and_then(|()| fs::rename(partial, &self.blob.path))
+            }
+            BlobFile::Complete(_) | BlobFile::Withheld => Ok(()),
         }
     }
 }

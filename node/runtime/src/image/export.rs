@@ -26,11 +26,22 @@ impl Store {
             }
             images.push((name, record));
         }
-        let file = File::create(archive).doing(|| format!("create {}", archive.display()))?;
-        let mut tar = Builder::new(BufWriter::with_capacity(1 << 18, file));
-        self.fill(&mut tar, &images)?;
-        let done = tar.into_inner().and_then(|mut file| file.flush());
-        done.doing(|| format!("write {}", archive.display()))
+        let writing = || format!("write {}", archive.display());
+        let write = |file: &File| {
+            let mut tar = Builder::new(BufWriter::with_capacity(1 << 18, file));
+            self.fill(&mut tar, &images)?;
+            tar.into_inner().and_then(|mut file| file.flush()).doing(writing)
+        };
+        let earlier = archive.symlink_metadata().ok().filter(std::fs::Metadata::is_file);
+        let Some(earlier) = earlier else { return write(&File::create(archive).doing(writing)?) };
+        // An earlier archive stays until the new one is complete.
+        let new = tempfile::NamedTempFile::new_in(stdx::file::parent(archive)).doing(writing)?;
+        let file = new.as_file();
+        write(file)?;
+        file.set_permissions(earlier.permissions())
+            .and_then(|()| file.sync_all())
+            .doing(writing)?;
+        new.persist(archive).map(drop).doing(writing)
     }
 
     fn fill(&self, tar: &mut Builder<impl Write>, images: &[(&String, Record)]) -> Result<()> {

@@ -7,6 +7,9 @@ use std::collections::HashMap;
 /// Maximum depth of nested indexes.
 pub(super) const MAX_DEPTH: usize = 4;
 
+/// Maximum size of an image configuration, and of any JSON document in an archive.
+pub(super) const MAX_DOCUMENT_BYTES: u64 = 16 << 20;
+
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Descriptor {
@@ -54,7 +57,17 @@ pub(super) struct Config {
 
 #[derive(Deserialize)]
 pub(super) struct RootFs {
+    /// Digests of the uncompressed layers. They become names of directories.
+    #[serde(deserialize_with = "digests")]
     pub(super) diff_ids: Vec<String>,
+}
+
+fn digests<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let ids = Vec::<String>::deserialize(from)?;
+    match ids.iter().find(|id| !registry::reference::is_digest(id)) {
+        Some(id) => Err(serde::de::Error::custom(format!("diff_id {id:?} is not a sha256 digest"))),
+        None => Ok(ids),
+    }
 }
 
 /// Architecture of this machine in the notation of images.

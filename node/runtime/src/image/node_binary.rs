@@ -1,4 +1,5 @@
-//! The image `trireme:VERSION` of the node's own binary. Addons run from it without a registry.
+//! The image `trireme.invalid/trireme:VERSION` of the node's own binary. Addons run from it without
+//! a registry. It also has the name `trireme:VERSION`, which masters of earlier releases use.
 //!
 //! Its only layer contains hard links to the binary and its shared libraries, so it takes neither
 //! time nor disk space. An upgrade replaces the binary by a new file: the layer keeps the old one
@@ -16,6 +17,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Repository of the image. No registry can have a name below `.invalid` (RFC 6761).
+const REPOSITORY: &str = "trireme.invalid/trireme";
+const SHORT_NAME: &str = concat!("trireme:", env!("CARGO_PKG_VERSION"));
 /// Path of the binary in the image.
 const BINARY_PATH: &str = "/usr/bin/trireme";
 /// Prefix that distinguishes these layers from those of archives and registries.
@@ -41,7 +45,13 @@ const FILES: &[(&str, &str)] = &[
 
 /// Name of the image for this release.
 pub fn name() -> String {
-    format!("trireme:{}", env!("CARGO_PKG_VERSION"))
+    format!("{REPOSITORY}:{}", env!("CARGO_PKG_VERSION"))
+}
+
+/// Whether a reference denotes the node's binary, and is never pulled. That holds for all tags of
+/// the repository, so that addons run on nodes of another version than the masters.
+pub(super) fn is_reserved(image: &registry::Reference) -> bool {
+    image.name() == REPOSITORY || reference::parse(SHORT_NAME).is_ok_and(|short| short == *image)
 }
 
 /// Whether an image was created from a node's binary.
@@ -80,20 +90,31 @@ impl LayerFile {
 }
 
 impl Store {
+    pub(super) fn binary_image(&self) -> Result<Image> {
+        let found = self.resolve_complete(&name()).map(|record| record.image);
+        found.ok_or_else(|| {
+            let reason = "is never pulled: a node creates it from its binary when it starts";
+            Error::Invalid(format!("image {} {reason}", name()))
+        })
+    }
+
     /// Creates the image of `program` unless it exists. Images of the same version from earlier
     /// builds are deleted, except those in `used` (ids of images that containers use).
     pub fn create_binary_image(&self, program: &Path, used: &HashSet<String>) -> Result<Image> {
         let files = required_files(program)?;
         let id = build_id(&files);
         let layer = format!("{LAYER_PREFIX}{}", layer_name(&id));
-        let name = reference::normalize(&name())?;
+        let tags = vec![name(), reference::normalize(SHORT_NAME)?];
+        // The layer is not synced, so a power failure may leave empty files.
         let is_complete = |layer: &Path| {
-            files.iter().all(|file| {
-                fs::metadata(layer.join(&file.target)).is_ok_and(|is| is.len() == file.meta.len())
-            })
+            let has = |path: &Path, size: u64| {
+                fs::metadata(layer.join(path)).is_ok_and(|is| is.len() == size)
+            };
+            files.iter().all(|file| has(&file.target, file.meta.len()))
+                && FILES.iter().all(|(path, text)| has(Path::new(path), text.len() as u64))
         };
         let to = self.root.join("layers").join(&layer);
-        let known = self.resolve(&name).filter(|known| known.image.id == id && is_complete(&to));
+        let known = self.resolve(&id).filter(|known| known.image.tags == tags && is_complete(&to));
         if let Some(known) = known {
             return Ok(known.image);
         }
@@ -101,7 +122,7 @@ impl Store {
         let image = Image {
             digest: id.clone(),
             id,
-            tags: vec![name],
+            tags,
             size,
             pinned: true,
             imported: true,
@@ -261,5 +282,25 @@ mod tests {
         install("third");
         store.create_binary_image(&program, &none).unwrap();
         assert_eq!(store.list().len(), 1, "images of earlier builds are deleted");
+    }
+
+    #[tokio::test]
+    async fn all_names_of_the_binary_image_are_resolved_without_a_registry() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = std::sync::Arc::new(Store::open(&dir.path().join("images")).unwrap());
+        // An invalid configuration fails every pull before it connects to a host.
+        fs::create_dir(dir.path().join("_default")).unwrap();
+        fs::write(dir.path().join("_default/hosts.toml"), "=").unwrap();
+        let pull = |image: &str| {
+            let hosts = registry::Hosts { dirs: vec![dir.path().into()] };
+            store.pull(crate::Pull { image: image.into(), hosts, ..crate::Pull::default() })
+        };
+        let error = pull(SHORT_NAME).await.unwrap_err().to_string();
+        assert!(error.contains("never pulled"), "{error}");
+        let image = store.create_binary_image(Path::new("/bin/true"), &HashSet::new()).unwrap();
+        assert_eq!(store.resolve(SHORT_NAME).unwrap().image, image);
+        for name in [SHORT_NAME, &name(), "trireme.invalid/trireme:99.0.0"] {
+            assert_eq!(pull(name).await.unwrap(), image, "{name}");
+        }
     }
 }

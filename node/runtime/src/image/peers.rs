@@ -2,21 +2,11 @@
 //! images that were pulled from a registry, even while their download is running.
 
 use super::Store;
+use super::access::{ActivePull, NODE_CREDENTIAL};
 use super::blobs::PARTIAL_EXTENSION;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::{Arc, Weak};
-
-/// A running pull.
-#[derive(Debug)]
-pub(super) struct ActivePull {
-    /// Registry and repository.
-    pub(super) repository: String,
-    /// Access keys that the registry has accepted.
-    pub(super) keys: Vec<String>,
-    /// Blob sizes by digest.
-    pub(super) blobs: HashMap<String, u64>,
-}
 
 /// A blob for another node that proves to have one of the access keys.
 #[derive(Debug)]
@@ -40,6 +30,15 @@ impl SharedBlob {
 impl Store {
     /// Opens a blob that was pulled from a repository.
     pub fn shared_blob(&self, repository: &str, digest: &str) -> Option<SharedBlob> {
+        let mut blob = self.open_pulled_blob(repository, digest)?;
+        // Credentials of a node are for its own Pods, not for other nodes.
+        if blob.keys.contains(NODE_CREDENTIAL) {
+            blob.keys.remove(crate::NODE_PODS_ACCESSIBLE);
+        }
+        Some(blob)
+    }
+
+    fn open_pulled_blob(&self, repository: &str, digest: &str) -> Option<SharedBlob> {
         let path = self.blobs.path(digest).ok()?;
         let keys = {
             let index = self.current();
@@ -56,12 +55,12 @@ impl Store {
         if !keys.is_empty() {
             return complete(keys);
         }
-        let active_pulls = self.active_pulls.lock();
         let has_blob = |pull: &Arc<ActivePull>| {
-            pull.repository == repository && pull.blobs.contains_key(digest)
+            pull.access.repository == repository && pull.blobs.contains_key(digest)
         };
-        let pull = active_pulls.iter().filter_map(Weak::upgrade).find(has_blob)?;
-        let keys: BTreeSet<String> = pull.keys.iter().cloned().collect();
+        let pull = self.active_pulls.lock().iter().filter_map(Weak::upgrade).find(has_blob);
+        let pull = pull.filter(|pull| self.may_reuse_blob(&pull.access, digest))?;
+        let keys: BTreeSet<String> = pull.access.keys.iter().cloned().collect();
         // The partial file is tried first, because the download may complete and rename it at any
         // time.
         let Ok(file) = File::open(path.with_extension(PARTIAL_EXTENSION)) else {

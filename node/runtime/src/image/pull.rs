@@ -5,9 +5,11 @@
 //! registry ─▶ network task ─▶ blob file, digest, decompression ─▶ digest, files   (per layer)
 //! ```
 
-use super::manifest::{self, Config, Descriptor, Document, MAX_DEPTH, chain_ids};
-use super::peers::ActivePull;
-use super::{Record, Store, layer_name, layers, reference};
+use super::access::{Access, ActivePull};
+use super::manifest::{
+    self, Config, Descriptor, Document, MAX_DEPTH, MAX_DOCUMENT_BYTES, chain_ids,
+};
+use super::{Record, Store, layer_name, layers, node_binary, reference};
 use crate::{Error, Image, Result};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,8 +23,6 @@ use tokio::task::spawn_blocking;
 pub(super) const MAX_CONCURRENT_LAYERS: usize = 4;
 /// Maximum number of downloaded chunks of a layer that wait for the disk.
 const QUEUED_CHUNKS: usize = 32;
-/// Maximum size of an image configuration in bytes.
-const MAX_CONFIG_BYTES: u64 = 16 << 20;
 /// Maximum number of attempts for a pull whose layers another process removes.
 const MAX_PULL_ATTEMPTS: usize = 3;
 
@@ -48,7 +48,9 @@ pub struct Pull {
 struct Job<'a> {
     store: &'a Arc<Store>,
     repository: Repository,
-    keys: Vec<String>,
+    access: Access,
+    /// Held until the image is in the index.
+    active: Option<Arc<ActivePull>>,
 }
 
 impl Store {
@@ -57,6 +59,10 @@ impl Store {
     pub async fn pull(self: &Arc<Self>, pull: Pull) -> Result<Image> {
         let reference = reference::parse(&pull.image)?;
         let name = reference.to_string();
+        if node_binary::is_reserved(&reference) {
+            return self.binary_image();
+        }
+        let access = Access::new(reference.name(), pull.keys, pull.credential.as_ref());
         let failed = |doing: String| {
             let image = name.clone();
             move |source| Error::Pull { image, doing, source }
@@ -75,11 +81,11 @@ impl Store {
         };
         let digest = repository.resolve().await;
         let digest = digest.map_err(failed(format!("failed to resolve reference {name:?}")))?;
-        let mut job = Job { store: self, repository, keys: pull.keys };
+        let mut job = Job { store: self, repository, access, active: None };
         for _ in 0..MAX_PULL_ATTEMPTS {
             // The digest alone is not sufficient: the image may come from another repository, to
             // which the pod has no access.
-            let known = self.resolve(&format!("{}@{digest}", reference.name()));
+            let known = self.resolve_complete(&format!("{}@{digest}", reference.name()));
             let known = known.filter(|known| known.image.access.contains_key(&reference.name()));
             let record = match known {
                 Some(known) => known,
@@ -93,7 +99,7 @@ impl Store {
                 }
                 .map_err(failed("failed to copy".into()))?,
             };
-            let record = set_names(record, &reference, &digest, &job.keys);
+            let record = set_names(record, &reference, &digest, &job.access.keys);
             let store = self.clone();
             let added = spawn_blocking(move || store.add(record)).await;
             if let Some(image) = added.map_err(|_| Error::Invalid("the pull panicked".into()))?? {
@@ -131,7 +137,7 @@ fn parse<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> registry::Result<T> {
 
 impl Job<'_> {
     /// Downloads and unpacks an image by the digest of its manifest or index.
-    async fn fetch(&self, top: &str) -> registry::Result<Record> {
+    async fn fetch(&mut self, top: &str) -> registry::Result<Record> {
         let mut blobs = Vec::new();
         let mut digest = top.to_owned();
         let mut document = Document::default();
@@ -151,18 +157,17 @@ impl Job<'_> {
         let config = document
             .config
             .ok_or_else(|| invalid_content("the manifest does not describe an image"))?;
+        let blobs_of = |one: &Descriptor| (one.digest.clone(), one.size);
+        self.active = Some(self.store.share_active_pull(ActivePull {
+            access: self.access.clone(),
+            blobs: document.layers.iter().chain([&config]).map(blobs_of).collect(),
+        }));
         let bytes = self.config(&config).await?;
         let parsed: Config = parse("image configuration", &bytes)?;
         let diff_ids = parsed.rootfs.diff_ids;
         if diff_ids.len() != document.layers.len() {
             return Err(invalid_content("configuration and manifest list different layers"));
         }
-        let blobs_of = |one: &Descriptor| (one.digest.clone(), one.size);
-        let _active_pull = self.store.share_active_pull(ActivePull {
-            repository: self.repository.reference.name(),
-            keys: self.keys.clone(),
-            blobs: document.layers.iter().chain([&config]).map(blobs_of).collect(),
-        });
         let chain = chain_ids(&diff_ids);
         let layers = document.layers.iter().zip(&diff_ids).zip(&chain);
         let layers = layers.map(|((layer, diff_id), id)| self.layer(layer, diff_id, id));
@@ -176,7 +181,11 @@ impl Job<'_> {
         let image = Image {
             id: config.digest,
             digest: digest.clone(),
-            size: config.size + document.layers.iter().map(|layer| layer.size).sum::<u64>(),
+            size: document
+                .layers
+                .iter()
+                .map(|layer| layer.size)
+                .fold(config.size, u64::saturating_add),
             user: run.user.clone(),
             ..Image::default()
         };
@@ -184,10 +193,15 @@ impl Job<'_> {
         Ok(Record { image, layers, config: run, manifest: digest, blobs })
     }
 
+    /// Reads a small blob from the store, if this pull may use it.
+    fn stored(&self, digest: &str) -> Option<Vec<u8>> {
+        self.store.blobs.read(digest).filter(|_| self.store.may_reuse_blob(&self.access, digest))
+    }
+
     /// Returns a manifest or index, from the store if possible. The first one of a pull always
     /// comes from a server, which proves that the server has the image.
     async fn manifest(&self, digest: &str, is_first: bool) -> registry::Result<Vec<u8>> {
-        if let Some(bytes) = self.store.blobs.read(digest).filter(|_| !is_first) {
+        if let Some(bytes) = self.stored(digest).filter(|_| !is_first) {
             return Ok(bytes);
         }
         let found = self.repository.manifest(digest).await?;
@@ -196,10 +210,10 @@ impl Job<'_> {
     }
 
     async fn config(&self, config: &Descriptor) -> registry::Result<Vec<u8>> {
-        if let Some(bytes) = self.store.blobs.read(&config.digest) {
+        if let Some(bytes) = self.stored(&config.digest) {
             return Ok(bytes);
         }
-        if config.size > MAX_CONFIG_BYTES {
+        if config.size > MAX_DOCUMENT_BYTES {
             return Err(invalid_content(format!("image configuration has {} bytes", config.size)));
         }
         let (sender, mut receiver) = mpsc::channel::<Bytes>(QUEUED_CHUNKS);
@@ -237,14 +251,20 @@ impl Job<'_> {
         let dir = self.store.layers();
         let blob_path =
             self.store.blobs.path(&layer.digest).map_err(|error| local_failure(&error))?;
-        if dir.join(layer_name(id)).exists() && blob_path.exists() {
+        let name = layer_name(id);
+        let may_reuse_blob = || self.store.may_reuse_blob(&self.access, &layer.digest);
+        let has_layer = dir.join(&name).exists() && self.store.may_reuse_layer(&self.access, &name);
+        if has_layer && blob_path.exists() && may_reuse_blob() {
             return Ok(None);
         }
         let (blobs, digest) = (self.store.blobs.clone(), layer.digest.clone());
         let blob = spawn_blocking(move || blobs.open_for_download(&digest)).await;
-        let blob = blob
+        let mut blob = blob
             .map_err(|_| invalid_content("unpacking panicked"))?
             .map_err(|error| local_failure(&error))?;
+        if !may_reuse_blob() {
+            blob.withhold().map_err(|error| local_failure(&error))?;
+        }
         let (stored, size) = (blob.stored, layer.size);
         let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
         let unpacking =

@@ -3,6 +3,7 @@
 
 use crate::Result;
 use crate::error::Doing;
+use crate::mounts::remove_tree;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -46,8 +47,8 @@ impl TempDir {
 
 impl Drop for TempDir {
     fn drop(&mut self) {
-        // Fails if the directory has been moved.
-        let _ = fs::remove_dir_all(&self.path);
+        // After a failure it is removed as a leftover.
+        let _ = remove_tree(&self.path);
     }
 }
 
@@ -61,7 +62,7 @@ fn lock(path: &Path) -> std::io::Result<Flock<File>> {
 pub(super) fn remove_atomically(path: &Path) -> Result<()> {
     let name = format!("{PREFIX}{:016x}", rand::random::<u64>());
     let renamed = path.with_file_name(name);
-    let removed = fs::rename(path, &renamed).and_then(|()| fs::remove_dir_all(&renamed));
+    let removed = fs::rename(path, &renamed).and_then(|()| remove_tree(&renamed));
     match removed {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         removed => removed.doing(|| format!("remove {}", path.display())),
@@ -74,7 +75,7 @@ pub(super) fn remove_leftovers(parent: &Path) {
         if entry.file_name().to_string_lossy().starts_with(PREFIX)
             && let Ok(_lock) = lock(&entry.path())
         {
-            let _ = fs::remove_dir_all(entry.path());
+            let _ = remove_tree(&entry.path());
         }
     }
 }

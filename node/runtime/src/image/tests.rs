@@ -1,6 +1,7 @@
 //! The image store: imports of valid and invalid archives.
 
 use super::*;
+use crate::testing::{in_mount_namespace, in_sandbox};
 use std::io::Cursor;
 use tar::{Builder, EntryType, Header};
 
@@ -74,7 +75,7 @@ fn references_are_normalized() {
     assert_eq!(full("me/app:2"), "docker.io/me/app:2");
     assert_eq!(full("trireme.local/demo:1"), "trireme.local/demo:1");
     assert_eq!(full("localhost:5000/a/b"), "localhost:5000/a/b:latest");
-    for bad in ["", "Busybox", "a b", "a//b", "x@sha256:12", "app:"] {
+    for bad in ["", "Busybox", "a b", "a//b", "x@sha256:12", "app:", "../a", "./a", "a.b?c/d"] {
         assert!(reference::normalize(bad).is_err(), "{bad:?} was accepted");
     }
     assert!(reference::is_latest("busybox") && !reference::is_latest("busybox:1"));
@@ -189,7 +190,7 @@ fn the_demo_image_is_built_from_a_static_busybox() {
 }
 
 /// Writes an OCI layout of one image into a directory.
-fn oci_layout(dir: &Path, name: &str, layer: &[u8]) {
+pub(super) fn oci_layout(dir: &Path, name: &str, layer: &[u8]) {
     let blobs = dir.join("blobs/sha256");
     fs::create_dir_all(&blobs).unwrap();
     let put = |bytes: &[u8]| {
@@ -275,4 +276,95 @@ fn images_imported_by_another_process_are_listed_immediately() {
     drop(lock);
     drop(Store::open(&root).unwrap());
     assert!(!root.join(".import-1").exists());
+}
+
+/// Opens a store in `dir` and imports `app:1`, which has one file. Returns the path of that too.
+pub(super) fn store_with_image(dir: &Path) -> (Store, PathBuf) {
+    let (store, archive) = (Store::open(&dir.join("store")).unwrap(), dir.join("app.tar"));
+    docker_archive(&archive, "app:1", &[tar_of(&[Item::File("file", "kept")])], None);
+    store.import(&archive).unwrap();
+    let file = store.lower_dirs(&store.resolve("app:1").unwrap())[0].join("file");
+    (store, file)
+}
+
+fn import_error(store: &Store, layer: Vec<u8>, diff_id: Option<&str>) -> String {
+    let archive = store.root.with_file_name("bad.tar");
+    docker_archive(&archive, "bad:1", &[layer], diff_id.map(|id| vec![id.to_owned()]));
+    store.import(&archive).unwrap_err().to_string()
+}
+
+#[test]
+fn a_whiteout_cannot_hide_its_directory_or_the_one_above() {
+    in_sandbox(|dir| {
+        let (store, file) = store_with_image(dir);
+        for name in [".wh...", ".wh..", ".wh.", "etc/.wh..."] {
+            let error = import_error(&store, tar_of(&[Item::File(name, "")]), None);
+            assert!(error.contains("invalid whiteout name") && file.exists(), "{name}: {error}");
+        }
+    });
+}
+
+#[test]
+fn a_diff_id_must_be_a_digest() {
+    in_sandbox(|dir| {
+        let (store, _) = store_with_image(dir);
+        for id in ["../blobs", "/sandbox", "sha256:..", ""] {
+            let error = import_error(&store, tar_of(&[]), Some(id));
+            assert!(error.contains("is not a sha256 digest"), "{id}: {error}");
+        }
+    });
+}
+
+#[test]
+fn a_stored_image_whose_layer_is_a_path_is_neither_used_nor_followed() {
+    in_sandbox(|dir| {
+        let (store, _) = store_with_image(dir);
+        let mut record = store.resolve("app:1").unwrap();
+        record.layers = vec!["../blobs".into()];
+        store.save(&mut Index { records: vec![record], stamp: None }).unwrap();
+        assert!(store.resolve("app:1").is_none());
+        store.remove("app:1").unwrap();
+        assert!(dir.join("store/blobs").exists());
+    });
+}
+
+#[test]
+fn headers_of_a_layer_have_a_size_limit_and_files_have_none() {
+    in_sandbox(|dir| {
+        let large = "x".repeat(3 << 20);
+        let files = tar_of(&[Item::File("a", &large), Item::File("b", "")]);
+        unpack::layer(files.as_slice(), dir).unwrap();
+        let mut tar = Builder::new(Vec::new());
+        tar.append_pax_extensions([("comment", large.as_bytes())]).unwrap();
+        let error = unpack::layer(tar.into_inner().unwrap().as_slice(), dir).unwrap_err();
+        assert!(error.to_string().contains("header is longer"), "{error}");
+    });
+}
+
+#[test]
+fn a_failed_export_keeps_the_earlier_archive() {
+    in_sandbox(|dir| {
+        let (store, _) = store_with_image(dir);
+        let (names, archive) = (["app:1".to_owned()], dir.join("app.tar"));
+        store.export(&names, &archive).unwrap();
+        store.blobs.retain(|_| false, |_| false);
+        assert!(store.export(&names, &archive).is_err());
+        assert_eq!(store.import(&archive).unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn an_imported_image_survives_a_power_failure() {
+    in_mount_namespace(|dir| {
+        let shell = |script: &str| {
+            let mut shell = std::process::Command::new("sh");
+            let output = shell.args(["-ec", script]).current_dir(dir).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        };
+        shell("mkfs.ext4 -q disk 8M; mkdir node; mount -o loop disk node");
+        let (_, file) = store_with_image(&dir.join("node"));
+        // The copy has only what the file system has written to its device so far.
+        shell("cp disk copy; mount -o loop copy node");
+        assert_eq!(fs::read_to_string(file).unwrap(), "kept");
+    });
 }

@@ -13,6 +13,8 @@
 //! gets owner, mode and attributes from the layers below once they are installed ([`inherit`]).
 //! This allows layers to be unpacked in any order.
 
+use super::tar_entries;
+use crate::mounts::{self, fd_path};
 use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use nix::unistd::{Gid, Uid};
@@ -20,14 +22,15 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes};
 use std::io::{self, Read, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use tar::{Entry, EntryType};
 
 /// Name prefix of whiteouts.
-const WHITEOUT_PREFIX: &str = ".wh.";
+const WHITEOUT_PREFIX: &[u8] = b".wh.";
 /// Name of the marker file in opaque directories.
 const OPAQUE_MARKER: &str = ".wh..wh..opq";
 /// Extended attribute of opaque directories in overlayfs.
@@ -49,13 +52,11 @@ struct Unpacker {
 
 /// Unpacks a layer into `root`. Returns the directories for which the layer has no entry.
 pub(super) fn layer(reader: impl Read, root: &Path) -> io::Result<BTreeSet<PathBuf>> {
-    let mut tar = tar::Archive::new(reader);
     let base = File::open(root)?;
     let mut unpacker =
         Unpacker { base, parent: None, implied: BTreeSet::new(), buffer: vec![0; BUFFER_BYTES] };
     let mut directories = Vec::new();
-    for entry in tar.entries()? {
-        let mut entry = entry?;
+    tar_entries::for_each(reader, |mut entry| {
         let path = relative_path(&entry.path()?)?;
         let is_directory = entry.header().entry_type() == EntryType::Directory;
         if let Some(name) = path.file_name() {
@@ -67,7 +68,8 @@ pub(super) fn layer(reader: impl Read, root: &Path) -> io::Result<BTreeSet<PathB
             unpacker.implied.remove(&path);
             directories.push((path, mode(&entry)?, time(&entry)));
         }
-    }
+        Ok(())
+    })?;
     // Done last, because creating files changes the times of their directory, and a mode may forbid
     // writing.
     for (path, mode, time) in directories.iter().rev() {
@@ -133,11 +135,6 @@ fn resolve(base: &File, path: &Path) -> io::Result<OwnedFd> {
     Ok(openat2(base, path, how)?)
 }
 
-/// Path of an open directory.
-fn fd_path(directory: &OwnedFd) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
-}
-
 impl Unpacker {
     /// Creates the file of an archive entry.
     fn entry(
@@ -154,10 +151,8 @@ impl Unpacker {
         let (parent_dir, path) = (fd_path(&parent), fd_path(&parent).join(name));
         if name == OPAQUE_MARKER {
             xattr::set_deref(&parent_dir, OPAQUE_XATTR, b"y")?;
-        } else if let Some(hidden) =
-            name.to_str().and_then(|name| name.strip_prefix(WHITEOUT_PREFIX))
-        {
-            create_whiteout(&parent_dir.join(hidden))?;
+        } else if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
+            create_whiteout(&parent_dir, hidden)?;
         } else {
             self.create(entry, &path)?;
         }
@@ -239,7 +234,7 @@ impl Unpacker {
         fchown(&file, Some(id(header.uid()?)?), Some(id(header.gid()?)?))?;
         file.set_permissions(fs::Permissions::from_mode(mode(entry)?))?;
         // After the owner, because `chown` removes file capabilities.
-        let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
+        let path = fd_path(&file);
         set_xattrs(entry, |name, value| xattr::set_deref(&path, name, value))?;
         file.set_times(time(entry))
     }
@@ -249,8 +244,7 @@ impl Unpacker {
 fn remove_existing(path: &Path, kind: EntryType) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() && kind == EntryType::Directory => Ok(()),
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
-        Ok(_) => fs::remove_file(path),
+        Ok(_) => mounts::remove_tree(path),
         Err(_) => Ok(()),
     }
 }
@@ -335,7 +329,12 @@ fn set_mtime(path: &Path, mtime: i64) -> io::Result<()> {
 }
 
 /// Creates a whiteout.
-fn create_whiteout(path: &Path) -> io::Result<()> {
+fn create_whiteout(parent: &Path, hidden: &[u8]) -> io::Result<()> {
+    // These denote the directory itself, or the one above it.
+    if matches!(hidden, b"" | b"." | b"..") {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid whiteout name"));
+    }
+    let path = &parent.join(OsStr::from_bytes(hidden));
     remove_existing(path, EntryType::Char)?;
     Ok(mknod(path, SFlag::S_IFCHR, Mode::empty(), makedev(0, 0))?)
 }

@@ -4,12 +4,9 @@
 //! Sandboxes are removed in the regular way first. Then leftovers of crashes are found through
 //! cgroups and the mount table.
 
-use crate::{Config, Error, Result, Runtime, Sandbox, cgroup};
+use crate::error::Doing;
+use crate::{Config, Error, Result, Runtime, Sandbox, cgroup, mounts};
 use futures::StreamExt;
-use nix::mount::{MntFlags, umount2};
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,16 +52,11 @@ pub async fn cleanup(config: Config) -> Result<()> {
         cgroups.remove_empty(parent);
     }
     let containers = config.data_dir.join("containers");
-    for dir in [&containers, &config.state_dir] {
-        unmount_below(dir)?;
-    }
     for dir in [containers, config.data_dir.join("sandboxes"), config.state_dir] {
-        match fs::remove_dir_all(&dir) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                return Err(Error::Io { doing: format!("remove {}", dir.display()), source });
-            }
-            _ => {}
-        }
+        let emptied = mounts::unmount_below(&dir).and_then(|()| mounts::remove_contents(&dir));
+        emptied.doing(|| format!("remove {}", dir.display()))?;
+        // Fails for a disk that the administrator has mounted there.
+        let _ = std::fs::remove_dir(&dir);
     }
     Ok(())
 }
@@ -74,28 +66,4 @@ async fn remove_sandbox(runtime: Arc<dyn Runtime>, sandbox: Sandbox) {
         let (pod, error) = (&sandbox.config.name, stdx::chain(&error));
         tracing::warn!(sandbox = sandbox.id, pod, error, "failed to remove a sandbox");
     }
-}
-
-/// Unmounts everything below a directory, in reverse order of mounting.
-fn unmount_below(dir: &Path) -> Result<()> {
-    let failed = |source| Error::Io { doing: "read the list of mounts".into(), source };
-    let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(failed)?;
-    let points = mounts.lines().filter_map(|line| line.split(' ').nth(4)).map(unescape);
-    let dir = fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
-    let points: Vec<PathBuf> = points.filter(|point| point.starts_with(&dir)).collect();
-    for point in points.iter().rev() {
-        if let Err(error) = umount2(point, MntFlags::MNT_DETACH) {
-            tracing::warn!(path = %point.display(), %error, "failed to unmount");
-        }
-    }
-    Ok(())
-}
-
-/// Decodes a path of mountinfo, in which whitespace and backslashes are octal escapes.
-fn unescape(text: &str) -> PathBuf {
-    let mut out = text.to_owned();
-    for (code, plain) in [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")] {
-        out = out.replace(code, plain);
-    }
-    out.into()
 }

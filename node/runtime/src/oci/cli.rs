@@ -45,6 +45,17 @@ impl Cli {
         command
     }
 
+    /// Whether the runtime knows a mount option. It would ignore another one on a bind mount.
+    pub(crate) async fn supports_mount_option(&self, option: &str) -> io::Result<bool> {
+        let mut command = self.command();
+        let output = command.arg("features").stdout(Stdio::piped()).kill_on_drop(true).output();
+        let output =
+            tokio::time::timeout(COMMAND_TIMEOUT, output).await.map_err(|_| timed_out())??;
+        let features: serde_json::Value =
+            serde_json::from_slice(&output.stdout).unwrap_or_default();
+        Ok(features["mountOptions"].as_array().into_iter().flatten().any(|known| known == option))
+    }
+
     /// Creates a container, whose process waits for `start`. It inherits `stdio`.
     pub(crate) async fn create(
         &self,

@@ -5,10 +5,10 @@ use super::{Inner, new_id, users};
 use crate::error::Doing;
 use crate::shim::{CreateResult, EXIT_FILE, SETTINGS_FILE, Settings, now_nanos};
 use crate::{
-    Container, ContainerConfig, ContainerState, Error, Exit, NamespaceMode, Resources, Result,
-    Sandbox, cgroup, image, signal,
+    Container, ContainerConfig, ContainerState, Error, Exit, Mount, NamespaceMode, Resources,
+    Result, Sandbox, apparmor, cgroup, image, mounts, signal,
 };
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,9 @@ impl Inner {
         sandbox: &Sandbox,
         mut config: ContainerConfig,
     ) -> Result<Container> {
-        let record = self.images.resolve(&config.image);
+        apparmor::prepare(&config.security, dir).await?;
+        self.check_recursive_read_only(&config).await?;
+        let record = self.images.resolve(config.image_id.as_ref().unwrap_or(&config.image));
         let record = record.ok_or_else(|| Error::NotFound(format!("image {:?}", config.image)))?;
         let rootfs = dir.join("rootfs");
         overlay(dir, &rootfs, &self.images.lower_dirs(&record))?;
@@ -101,6 +103,18 @@ impl Inner {
         // forever.
         write_record(dir, &container)?;
         Ok(container)
+    }
+
+    async fn check_recursive_read_only(&self, config: &ContainerConfig) -> Result<()> {
+        let option = Mount::RECURSIVE_READ_ONLY.to_owned();
+        if !config.mounts.iter().any(|mount| mount.options.contains(&option)) {
+            return Ok(());
+        }
+        let is_supported = self.cli.supports_mount_option(&option).await;
+        if is_supported.doing(|| "get the features of the runtime".into())? {
+            return Ok(());
+        }
+        Err(Error::Unsupported("recursive read-only mounts need runc 1.1 or later".into()))
     }
 
     fn shim_settings(
@@ -298,9 +312,8 @@ fn escape(path: &Path) -> String {
 
 /// Deletes a container's directory.
 pub(super) fn remove_dir(dir: &Path) {
-    // Fails if nothing is mounted there.
-    let _ = umount2(&dir.join("rootfs"), MntFlags::MNT_DETACH);
-    if let Err(error) = fs::remove_dir_all(dir) {
+    if let Err(error) = mounts::unmount(&dir.join("rootfs")).and_then(|()| mounts::remove_tree(dir))
+    {
         tracing::warn!(dir = %dir.display(), %error, "failed to delete a container's directory");
     }
 }

@@ -127,10 +127,7 @@ impl Inner {
                 let _ = fs::remove_file(entry.path());
                 continue;
             }
-            let sandbox = fs::read(entry.path())
-                .ok()
-                .and_then(|bytes| serde_json::from_slice::<Sandbox>(&bytes).ok());
-            let Some(mut sandbox) = sandbox else {
+            let Some(mut sandbox) = super::read_record::<Sandbox>(&entry.path())? else {
                 tracing::warn!(path = %entry.path().display(), "invalid sandbox record, deleting it");
                 let _ = fs::remove_file(entry.path());
                 continue;
@@ -259,10 +256,7 @@ fn unpin_namespaces(dir: &Path) {
             let _ = umount2(&path, MntFlags::MNT_DETACH);
         }
     }
-    match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(dir = %dir.display(), %error, "failed to delete namespaces");
-        }
-        _ => {}
+    if let Err(error) = crate::mounts::remove_tree(dir) {
+        tracing::warn!(dir = %dir.display(), %error, "failed to delete namespaces");
     }
 }

@@ -9,6 +9,10 @@ const EPERM: u32 = 1;
 const ENOSYS: u32 = 38;
 /// Mask of the `clone` flags that create namespaces.
 const CLONE_NAMESPACE_FLAGS: u64 = 0x7e02_0000;
+/// Address family of the kernel's cryptography, a frequent source of privilege escalations.
+const AF_ALG: u64 = 38;
+/// Number of the kernel's address families.
+const AF_MAX: u64 = 46;
 /// Address family of virtual machine sockets, which are not isolated by network namespaces.
 const AF_VSOCK: u64 = 40;
 /// Allowed arguments of `personality`; the last one only queries the current value.
@@ -96,8 +100,11 @@ pub(super) fn default_profile(capabilities: &[String]) -> Value {
     names.dedup();
     let mut calls = vec![
         json!({"names": names, "action": "SCMP_ACT_ALLOW"}),
-        allow_if("socket", AF_VSOCK, None, "SCMP_CMP_NE"),
+        allow_if("socket", AF_ALG, None, "SCMP_CMP_LT"),
     ];
+    // One by one: a filter compares 64 bits, of which the kernel ignores the upper half.
+    let families = (AF_ALG + 1..AF_MAX).filter(|family| *family != AF_VSOCK);
+    calls.extend(families.map(|family| allow_if("socket", family, None, "SCMP_CMP_EQ")));
     calls.extend(PERSONALITIES.map(|value| allow_if("personality", value, None, "SCMP_CMP_EQ")));
     if !has("SYS_ADMIN") {
         calls.push(allow_if("clone", CLONE_NAMESPACE_FLAGS, Some(0), "SCMP_CMP_MASKED_EQ"));
@@ -145,5 +152,24 @@ mod tests {
         assert!(allowed(&["SYS_CHROOT"], "chroot") && !allowed(&["SYS_CHROOT"], "unshare"));
         assert!(allowed(&["SYS_ADMIN"], "unshare") && allowed(&["SYS_ADMIN"], "clone"));
         assert!(!allowed(&["NET_ADMIN"], "clone"), "allowed only without namespace flags");
+    }
+
+    #[test]
+    fn sockets_of_kernel_cryptography_and_virtual_machines_are_denied() {
+        let profile = default_profile(&[]);
+        let allowed = |family: u64| {
+            let rules = profile["syscalls"].as_array().unwrap().iter();
+            rules.filter(|rule| rule["names"][0] == "socket").any(|rule| {
+                let value = rule["args"][0]["value"].as_u64().unwrap();
+                match rule["args"][0]["op"].as_str().unwrap() {
+                    "SCMP_CMP_LT" => family < value,
+                    "SCMP_CMP_EQ" => family == value,
+                    other => panic!("{other}"),
+                }
+            })
+        };
+        let denied: Vec<u64> = (0..AF_MAX).filter(|family| !allowed(*family)).collect();
+        assert_eq!(denied, [AF_ALG, AF_VSOCK]);
+        assert!(!allowed((1 << 32) + AF_ALG));
     }
 }

@@ -76,6 +76,7 @@ const ALL_CAPABILITIES: &[&str] = &[
 const MASKED_PATHS: &[&str] = &[
     "/proc/asound",
     "/proc/acpi",
+    "/proc/interrupts",
     "/proc/kcore",
     "/proc/keys",
     "/proc/latency_stats",
@@ -125,7 +126,7 @@ impl SpecInput<'_> {
         } else {
             linux["devices"] = self.devices();
             if !security.unmasked_proc {
-                linux["maskedPaths"] = json!(MASKED_PATHS);
+                linux["maskedPaths"] = json!(masked_paths());
                 linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
             }
         }
@@ -153,8 +154,11 @@ impl SpecInput<'_> {
             "env": self.env(),
             "cwd": self.cwd(),
             "capabilities": self.capabilities(),
-            "noNewPrivileges": security.no_new_privileges && !security.privileged,
+            "noNewPrivileges": security.no_new_privileges,
         });
+        if let Some(profile) = crate::apparmor::profile_name(security) {
+            process["apparmorProfile"] = json!(profile);
+        }
         if let Some(adjustment) = self.config.resources.oom_score_adj {
             process["oomScoreAdj"] = json!(adjustment);
         }
@@ -208,22 +212,24 @@ impl SpecInput<'_> {
         }
     }
 
-    /// Capabilities of the container, without `CAP_`.
+    /// Capabilities of the container, without `CAP_`. As in containerd, names have any case, `ALL`
+    /// is applied before single names, and dropping after adding.
     fn capability_names(&self) -> Vec<String> {
         let security = &self.config.security;
-        let plain = |name: &String| name.strip_prefix("CAP_").unwrap_or(name).to_owned();
+        let plain = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
         let add: Vec<String> = security.add_capabilities.iter().map(plain).collect();
         let drop: Vec<String> = security.drop_capabilities.iter().map(plain).collect();
         let all = |list: &[String]| list.iter().any(|name| name == "ALL");
-        let mut names: Vec<String> = match (security.privileged || all(&add), all(&drop)) {
-            (true, _) => own_capabilities(),
-            (false, true) => Vec::new(),
+        if security.privileged {
+            return own_capabilities();
+        }
+        let mut names: Vec<String> = match (all(&add), all(&drop)) {
+            (_, true) => Vec::new(),
+            (true, false) => own_capabilities(),
             (false, false) => DEFAULT_CAPABILITIES.iter().map(|name| (*name).to_owned()).collect(),
         };
-        if !security.privileged {
-            names.retain(|name| !drop.contains(name));
-            names.extend(add.into_iter().filter(|name| name != "ALL"));
-        }
+        names.extend(add.into_iter().filter(|name| name != "ALL"));
+        names.retain(|name| !drop.contains(name));
         names.sort();
         names.dedup();
         names
@@ -317,6 +323,13 @@ impl SpecInput<'_> {
         resources["devices"] = rules.into();
         resources
     }
+}
+
+/// [`MASKED_PATHS`] and each CPU's thermal counters, as in upstream's `pkg/securitycontext`.
+fn masked_paths() -> Vec<PathBuf> {
+    let cpus = std::fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
+    let counters = cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.exists());
+    MASKED_PATHS.iter().map(PathBuf::from).chain(counters).collect()
 }
 
 /// Capabilities that this process may grant: its own bounding set.

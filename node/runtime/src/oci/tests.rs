@@ -2,6 +2,7 @@
 //! them.
 
 mod exec;
+mod security;
 mod stop;
 
 use crate::image::{DEMO, build_busybox};

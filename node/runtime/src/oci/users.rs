@@ -56,15 +56,17 @@ pub(super) fn resolve(rootfs: &Path, image: &str, wanted: &RunAs) -> Result<User
 }
 
 /// Reads a file of the image; empty if it does not exist. Symbolic links are resolved within the
-/// image.
+/// image. Only regular files are opened: a device node of an image denotes a device of the node.
 fn read(rootfs: &Path, path: &str) -> String {
     let how = OpenHow::new()
-        .flags(OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
+        .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_IN_ROOT);
     let mut text = String::new();
     if let Ok(root) = File::open(rootfs)
-        && let Ok(file) = openat2(&root, path, how)
-        && let Err(error) = File::from(file).take(MAX_FILE_BYTES).read_to_string(&mut text)
+        && let Ok(found) = openat2(&root, path, how).map(File::from)
+        && found.metadata().is_ok_and(|meta| meta.is_file())
+        && let Ok(file) = File::open(crate::mounts::fd_path(&found))
+        && let Err(error) = file.take(MAX_FILE_BYTES).read_to_string(&mut text)
     {
         tracing::debug!(path, %error, "failed to read an account file of an image");
     }

@@ -12,7 +12,8 @@
 //! 4. A simple command: `sleep 5`, `true`, `false`, or a shell script of `echo`, `sleep`, `exit`,
 //!    `true` and `false`.
 //!
-//! `TRIREME_CPU=250m` or `trireme.io/cpu` sets the CPU usage that is reported.
+//! `TRIREME_CPU=250m` or `trireme.io/cpu` sets the CPU usage that is reported, `TRIREME_STOP_DELAY=5s`
+//! the time from the stop signal to the exit.
 
 use crate::ContainerConfig;
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ pub(super) struct Behaviour {
     pub(super) output: String,
     /// Run time and exit code; `None` runs until stopped.
     pub(super) exit: Option<(Duration, i32)>,
+    /// Time from the stop signal to the exit.
+    pub(super) stop_delay: Option<Duration>,
     /// CPU usage in thousandths of a CPU.
     pub(super) cpu_millis: u64,
 }
@@ -55,6 +58,8 @@ impl Behaviour {
         let started = format!("simulated container {} started\n", config.name);
         Self {
             start_error: setting("TRIREME_START_ERROR", "start-error"),
+            stop_delay: setting("TRIREME_STOP_DELAY", "stop-delay")
+                .and_then(|text| parse_duration(&text)),
             cpu_millis: setting("TRIREME_CPU", "cpu").map_or(1, |text| cpu_millis(&text)),
             exit: configured.or_else(|| exit_from_tag(&config.image)).or(from_command),
             output: script.map(|script| script.output).filter(|s| !s.is_empty()).unwrap_or(started),

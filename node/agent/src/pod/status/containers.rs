@@ -259,11 +259,13 @@ fn user(instance: &runtime::Container) -> ContainerUser {
 fn volume_mounts(container: &Container) -> Option<Vec<VolumeMountStatus>> {
     let mounts = container.volume_mounts.as_ref()?.iter().map(|mount| {
         let read_only = mount.read_only.filter(|read_only| *read_only);
+        let is_recursive = crate::pod::security_context::is_recursive_read_only(mount);
+        let mode = if matches!(is_recursive, Ok(true)) { "Enabled" } else { "Disabled" };
         VolumeMountStatus {
             mount_path: mount.mount_path.clone(),
             name: mount.name.clone(),
             read_only,
-            recursive_read_only: read_only.map(|_| "Disabled".to_owned()),
+            recursive_read_only: read_only.map(|_| mode.to_owned()),
             ..VolumeMountStatus::default()
         }
     });

@@ -97,8 +97,10 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
 /// Creates the directories in which drivers register and mount; returns the first one.
 fn create_directories(config: &Config) -> Result<PathBuf> {
     let registry = config.kubelet_dir.join("plugins_registry");
-    for dir in [&registry, &config.kubelet_dir.join("plugins"), &config.kubelet_dir.join("pods")] {
-        fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
+    fs::create_dir_all(&registry).map_err(Error::io("create", &registry))?;
+    // Volumes are published and staged below these.
+    for dir in ["pods", "plugins/kubernetes.io"].map(|dir| config.kubelet_dir.join(dir)) {
+        stdx::file::create_private_dir(&dir).map_err(Error::io("create", &dir))?;
     }
     // Drivers mount in containers, whose mounts the node must see.
     mount::share(&config.kubelet_dir)?;
