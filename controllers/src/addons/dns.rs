@@ -1,7 +1,7 @@
 //! Addon `dns`: the cluster's DNS server, `trireme dns`, with the same objects, names and labels as
 //! kubeadm's CoreDNS, so that CoreDNS can replace it.
 
-use super::{Addon, Object};
+use super::{Addon, IMAGE, Object};
 use crate::config::Config;
 use ipnet::IpNet;
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ fn deployment() -> Value {
     let port = |name: &str, number: u16, protocol: &str| json!({"name": name, "containerPort": number, "protocol": protocol});
     let container = json!({
         "name": "coredns",
-        "image": format!("trireme:{}", env!("CARGO_PKG_VERSION")),
+        "image": IMAGE,
         "imagePullPolicy": "IfNotPresent",
         "args": ["dns", "--conf", "/etc/coredns/Corefile"],
         "resources": {"limits": {"memory": "170Mi"}, "requests": {"cpu": "100m", "memory": "70Mi"}},

@@ -8,8 +8,10 @@
 //! - The scheduler spreads new Pods. If two run on one node and another node joins later, one of
 //!   them is deleted, so that its replacement starts there: in a new cluster, all start on the first
 //!   machine.
+//! - The image has its reserved name unless a node knows only the short one. An image set by a user
+//!   stays.
 
-use super::APPLIED_ANNOTATION;
+use super::{APPLIED_ANNOTATION, IMAGE, IMAGE_FIELD, SHORT_IMAGE};
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
@@ -33,6 +35,8 @@ const DEPLOYMENT: &str = "coredns";
 const REPLICAS: RangeInclusive<usize> = 2..=10;
 /// Annotation of the Deployment with the replica count that was last set here.
 const REPLICAS_ANNOTATION: &str = "addons.trireme.dev/replicas";
+/// Length at which the list of images in a node's status is cut.
+const MAX_LISTED_IMAGES: usize = 50;
 
 pub(crate) const DEF: Controller = Controller {
     name: "dns-spread-controller",
@@ -44,7 +48,8 @@ pub(crate) const DEF: Controller = Controller {
 fn watch(watch: &mut Watch<'_>) {
     let all = || vec![Key::new(NAMESPACE, LABEL.1)];
     watch.changes::<Node>(move |_, old, new| {
-        let has_changed = new.is_some_and(is_schedulable) != old.is_some_and(is_schedulable);
+        let has_changed = new.is_some_and(is_schedulable) != old.is_some_and(is_schedulable)
+            || new.is_some_and(needs_short_image) != old.is_some_and(needs_short_image);
         if has_changed { all() } else { Vec::new() }
     });
     watch.maps::<Deployment>(move |_, one| {
@@ -70,6 +75,29 @@ fn is_schedulable(node: &Node) -> bool {
     conditions.any(|one| one.type_ == "Ready" && one.status == "True")
         && spec.is_none_or(|spec| spec.unschedulable != Some(true))
         && taints.into_iter().all(|taint| taint.effect == "PreferNoSchedule")
+}
+
+/// Whether a node may have the image of its binary under the short name only.
+fn needs_short_image(node: &Node) -> bool {
+    let Some(status) = &node.status else { return false };
+    let images = status.images.as_deref().unwrap_or_default();
+    let names = || images.iter().flat_map(|image| image.names.iter().flatten());
+    let has = |image: &str| names().any(|name| name.ends_with(image));
+    status.node_info.as_ref().is_some_and(|info| info.kubelet_version.ends_with("+trireme"))
+        && !has(IMAGE)
+        && (has(SHORT_IMAGE) || images.len() >= MAX_LISTED_IMAGES)
+}
+
+/// The current and the required name of the image, if the addon's Deployment has the wrong one.
+fn plan_image(
+    deployment: &Deployment,
+    nodes: &[Arc<Node>],
+) -> Option<(&'static str, &'static str)> {
+    deployment.metadata.annotations.as_ref()?.get(APPLIED_ANNOTATION)?;
+    let container = deployment.spec.template.spec.as_ref()?.containers.first()?;
+    let is_mixed = nodes.iter().any(|node| needs_short_image(node));
+    let (from, to) = if is_mixed { (IMAGE, SHORT_IMAGE) } else { (SHORT_IMAGE, IMAGE) };
+    (container.image.as_deref() == Some(from)).then_some((from, to))
 }
 
 /// Replica count to set, if the addon's Deployment needs another one.
@@ -106,10 +134,16 @@ fn plan_move(pods: &[Arc<Pod>], nodes: &[Arc<Node>]) -> Option<Arc<Pod>> {
 async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let nodes = ctx.cache::<Node>().list();
     let deployment = ctx.cache::<Deployment>().get(NAMESPACE, DEPLOYMENT);
+    let at = Key::new(NAMESPACE, DEPLOYMENT);
+    if let Some((from, to)) = deployment.as_ref().and_then(|one| plan_image(one, &nodes)) {
+        let patch = json!([{"op": "test", "path": IMAGE_FIELD, "value": from},
+            {"op": "replace", "path": IMAGE_FIELD, "value": to}]);
+        ctx.patch::<Deployment>(&key, &at, Patch::Json(patch)).await?;
+        return Ok(Action::AwaitChange);
+    }
     if let Some(count) = deployment.and_then(|deployment| plan_replicas(&deployment, &nodes)) {
         let annotations = json!({REPLICAS_ANNOTATION: count.to_string()});
         let patch = json!({"metadata": {"annotations": annotations}, "spec": {"replicas": count}});
-        let at = Key::new(NAMESPACE, DEPLOYMENT);
         ctx.patch::<Deployment>(&key, &at, Patch::Merge(patch)).await?;
         return Ok(Action::AwaitChange);
     }
@@ -180,5 +214,28 @@ mod tests {
         assert_eq!(moved(&[pod("a", "n1", 1), pod("c", "n1", 6)], &joined), None, "it came back");
         assert_eq!(moved(&[pod("a", "n1", 1), pod("c", "n2", 6)], &joined), None);
         assert_eq!(moved(&together, &[first, node("n2", 5, "False")]), None);
+    }
+
+    #[test]
+    fn the_image_has_a_name_that_all_nodes_know() {
+        let node = |version: &str, names: &[&str]| {
+            let status =
+                json!({"nodeInfo": {"kubeletVersion": version}, "images": [{"names": names}]});
+            Arc::new(testing::node("n", json!({"status": status})))
+        };
+        let plan = |image: &str, nodes: &[Arc<Node>]| {
+            let pod = json!({"containers": [{"name": "coredns", "image": image}]});
+            let object = json!({"metadata": {"annotations": {APPLIED_ANNOTATION: "x"}},
+            "spec": {"selector": {}, "template": {"spec": pod}}});
+            plan_image(&serde_json::from_value(object).unwrap(), nodes).map(|(_, to)| to)
+        };
+        let mixed = [
+            node("v1+trireme", &[SHORT_IMAGE]),
+            node("v1+trireme", &[IMAGE, SHORT_IMAGE]),
+            node("v1", &[SHORT_IMAGE]),
+        ];
+        let images = [IMAGE, SHORT_IMAGE, "example.org/coredns:1"];
+        assert_eq!(images.map(|image| plan(image, &mixed)), [Some(SHORT_IMAGE), None, None]);
+        assert_eq!(images.map(|image| plan(image, &mixed[1..])), [None, Some(IMAGE), None]);
     }
 }

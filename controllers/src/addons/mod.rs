@@ -34,6 +34,12 @@ use stdx::Shutdown;
 const MANAGER: &str = "trireme-addons";
 /// Annotation with the hash of the applied object.
 const APPLIED_ANNOTATION: &str = "addons.trireme.dev/applied";
+/// The image that each node makes of its binary. No registry can have a name below `.invalid`.
+const IMAGE: &str = concat!("trireme.invalid/trireme:", env!("CARGO_PKG_VERSION"));
+/// The only name of that image on nodes of earlier releases.
+const SHORT_IMAGE: &str = concat!("trireme:", env!("CARGO_PKG_VERSION"));
+/// JSON pointer to the image of a workload.
+const IMAGE_FIELD: &str = "/spec/template/spec/containers/0/image";
 /// Delay before a failed addon is applied again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -82,11 +88,12 @@ pub(crate) const DEF: Controller = Controller {
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let applied = ADDONS.iter().map(|addon| async {
         let is_disabled = ctx.config.disabled_addons.iter().any(|name| name == addon.name);
+        let mut failures = stdx::FailureLog::new(format!("applying addon {}", addon.name));
         while let Err(error) = apply(&ctx, addon, is_disabled).await {
-            let error = stdx::chain(&error);
-            tracing::warn!(addon = addon.name, error, "addon not applied, retrying");
+            failures.failed(stdx::chain(&error));
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
+        failures.succeeded();
     });
     shutdown.guard(join_all(applied)).await;
     Ok(())
@@ -117,13 +124,23 @@ async fn apply(ctx: &Ctx, addon: &Addon, is_disabled: bool) -> Result<(), Error>
 
 /// The patch to apply, if any. An object that another client created under this name is left alone.
 fn plan(mut object: Value, exists: bool, applied: Option<&str>) -> Option<Patch> {
-    let hash = hash::of(&object, None);
+    let hash = content_hash(object.clone());
     let is_current = applied.map_or(exists, |applied| applied == hash);
     if is_current {
         return None;
     }
     object["metadata"]["annotations"][APPLIED_ANNOTATION] = json!(hash);
     Some(Patch::Apply { manager: MANAGER.into(), force: true, object })
+}
+
+/// Hash of an object, equal for both names of the image. Otherwise leaders of different releases
+/// would apply it in turns, and overwrite the administrator's changes. [`dns_spread`] sets the name.
+fn content_hash(mut object: Value) -> String {
+    let image = object.pointer_mut(IMAGE_FIELD);
+    if let Some(image) = image.filter(|image| image.as_str() == Some(IMAGE)) {
+        *image = SHORT_IMAGE.into();
+    }
+    hash::of(&object, None)
 }
 
 #[cfg(test)]
@@ -140,5 +157,13 @@ mod tests {
         assert!(plan(object.clone(), true, hash).is_none(), "current");
         assert!(plan(object.clone(), true, None).is_none(), "created by another client");
         assert!(plan(object, true, Some("old")).is_some());
+    }
+
+    #[test]
+    fn objects_that_were_applied_with_the_short_image_name_are_current() {
+        for Object { value, .. } in (dns::ADDON.objects)(&Config::default()) {
+            let earlier: Value = value.to_string().replace(IMAGE, SHORT_IMAGE).parse().unwrap();
+            assert!(plan(value, true, Some(&hash::of(&earlier, None))).is_none(), "{earlier}");
+        }
     }
 }
