@@ -165,6 +165,10 @@ async fn run_save(mut args: Save) -> Result<()> {
     if args.endpoints.is_empty() {
         args.select_cluster().await?;
     }
+    // The rename below would replace a device such as /dev/stdout.
+    if args.filename.exists() && !args.filename.is_file() {
+        bail!("could not write {}: not a regular file", args.filename.display());
+    }
     let dir = stdx::file::parent(&args.filename);
     let part = tempfile::Builder::new()
         .prefix(args.filename.file_name().unwrap_or_default())
@@ -172,8 +176,15 @@ async fn run_save(mut args: Save) -> Result<()> {
         .tempfile_in(dir)
         .with_context(|| format!("could not write to {}", dir.display()))?;
     let version = fetch(&args, part.reopen()?.into()).await?;
+    let path = part.path().to_owned();
+    let verified = tokio::task::spawn_blocking(move || store::snapshot::verify_checksum(&path));
+    verified.await?.context("the snapshot arrived damaged and was not saved")?;
     part.persist(&args.filename)
         .with_context(|| format!("could not write {}", args.filename.display()))?;
+    // A directory may allow writing without reading.
+    if let Ok(dir) = tokio::fs::File::open(dir).await {
+        dir.sync_all().await.context("writing the snapshot")?;
+    }
     terminal::line(format!("Snapshot saved at {}", args.filename.display()));
     if !version.is_empty() {
         terminal::line(format!("Server version {version}"));

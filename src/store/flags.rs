@@ -17,7 +17,8 @@ use super::{duration, initial_cluster, listen_url::ListenUrl, switch::switch, tl
     next_help_heading = "Store",
     mut_arg("force_new_cluster", switch),
     mut_arg("initial_corrupt_check", switch),
-    mut_arg("strict_reconfig_check", switch_on)
+    mut_arg("strict_reconfig_check", switch_on),
+    mut_arg("enable_grpc_gateway", switch_on)
 )]
 pub(crate) struct StoreFlags {
     /// Name of this member, unique in the cluster.
@@ -161,6 +162,9 @@ pub(crate) struct StoreFlags {
     /// Cost of the bcrypt password hash, 4 to 31.
     #[arg(long, env = "ETCD_BCRYPT_COST", default_value_t = store::DEFAULT_BCRYPT_COST)]
     bcrypt_cost: u32,
+    /// Serve the API as JSON, too.
+    #[arg(long, env = "ETCD_ENABLE_GRPC_GATEWAY")]
+    enable_grpc_gateway: bool,
     /// Allowed CORS origins of HTTP and JSON requests.
     #[arg(long, env = "ETCD_CORS", value_delimiter = ',', default_value = "*")]
     cors: Vec<String>,
@@ -169,7 +173,7 @@ pub(crate) struct StoreFlags {
     host_whitelist: Vec<String>,
     /// Feature gates: Name=true,Name=false.
     #[arg(long, env = "ETCD_FEATURE_GATES", value_delimiter = ',')]
-    feature_gates: Vec<String>,
+    pub feature_gates: Vec<String>,
     /// Logger; only zap, as in etcd.
     #[arg(long, env = "ETCD_LOGGER", default_value = "zap", hide = true)]
     logger: String,
@@ -185,14 +189,13 @@ pub(super) fn switch_on(arg: clap::Arg) -> clap::Arg {
     switch(arg).default_value("true")
 }
 
-/// etcd's feature gates. Those that concern only etcd's implementation have no effect.
-const FEATURE_GATES: &[&str] = &[
-    "AllAlpha",
+/// etcd's feature gates that have an effect.
+const FEATURE_GATES: &[&str] =
+    &["AllAlpha", "CompactHashCheck", "InitialCorruptCheck", "LeaseCheckpoint"];
+/// Feature gates that concern only etcd's implementation.
+const IGNORED_GATES: &[&str] = &[
     "AllBeta",
-    "CompactHashCheck",
     "FastLeaseKeepAlive",
-    "InitialCorruptCheck",
-    "LeaseCheckpoint",
     "LeaseCheckpointPersist",
     "PriorityRequest",
     "SetMemberLocalAddr",
@@ -228,8 +231,20 @@ impl StoreFlags {
 
     /// Uses the certificates of a master's directory unless flags name others.
     pub(crate) fn with_certificates(mut self, dir: &Path) -> Self {
-        self.tls.fill(&dir.join("etcd"));
+        if self.client_urls().any(ListenUrl::is_secure) {
+            self.tls.fill_client(&dir.join("etcd"));
+        }
+        if self.listen_peer_urls.iter().any(ListenUrl::is_secure) {
+            self.tls.fill_peer(&dir.join("etcd"));
+        }
         self
+    }
+
+    fn client_urls(&self) -> impl Iterator<Item = &ListenUrl> {
+        self.listen_client_urls
+            .iter()
+            .chain(&self.listen_client_http_urls)
+            .chain(&self.listen_metrics_urls)
     }
 
     /// Log filter from `--log-level`, if given.
@@ -237,8 +252,6 @@ impl StoreFlags {
         let level = self.log_level.as_deref()?;
         Some(match level {
             "panic" | "fatal" => "error".to_owned(),
-            // Heartbeat messages of the consensus crate are only useful for debugging it.
-            "info" => "info,openraft=warn".to_owned(),
             level => level.to_owned(),
         })
     }
@@ -287,6 +300,7 @@ impl StoreFlags {
         config.keep_entries = self.snapshot_catchup_entries.unwrap_or(config.keep_entries);
         config.cors =
             store::CorsConfig { origins: self.cors.clone(), hosts: self.host_whitelist.clone() };
+        config.grpc_gateway = self.enable_grpc_gateway;
         config.max_txn_ops = self.max_txn_ops;
         config.max_learners = self.max_learners;
         config.strict_reconfig_check = self.strict_reconfig_check;
@@ -317,6 +331,7 @@ impl StoreFlags {
             let hosts: Vec<_> = self.listen_peer_urls.iter().filter_map(ListenUrl::host).collect();
             config.peer_tls = Some(self.tls.peer(&config, &hosts)?);
         }
+        self.tls.check_applied(&config)?;
         Ok(config)
     }
 
@@ -368,7 +383,9 @@ impl StoreFlags {
             let Some((name, value)) = gate.split_once('=') else {
                 bail!("--feature-gates must be Name=true or Name=false, not {gate:?}");
             };
-            if !FEATURE_GATES.contains(&name) {
+            if IGNORED_GATES.contains(&name) {
+                tracing::warn!("feature gate {name} has no effect");
+            } else if !FEATURE_GATES.contains(&name) {
                 bail!("--feature-gates: unrecognized feature gate: {name}");
             }
             if value.parse::<bool>().is_err() {
@@ -396,84 +413,4 @@ fn or<'a>(urls: &'a [ListenUrl], other: &'a [ListenUrl]) -> &'a [ListenUrl] {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::Parser;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        store: StoreFlags,
-    }
-
-    fn config(flags: &[&str]) -> Result<store::Config> {
-        let line = Line::try_parse_from(std::iter::once(&"x").chain(flags))?;
-        line.store.config("d".into())
-    }
-
-    #[test]
-    fn defaults_match_etcd() {
-        let plain = config(&[]).expect("defaults");
-        assert_eq!(plain.client_urls, ["http://127.0.0.1:2379"]);
-        assert_eq!((plain.max_txn_ops, plain.max_request_bytes), (128, 1_572_864));
-        let config = config(&[
-            "--listen-client-urls=http://127.0.0.1:1,unix:///tmp/x",
-            "--listen-client-http-urls=http://127.0.0.1:2",
-            "--listen-metrics-urls=http://127.0.0.1:3",
-            "--watch-progress-notify-interval=5s",
-            "--auto-compaction-retention=1h",
-            "--quota-backend-bytes=-1",
-            "--force-new-cluster",
-            "--feature-gates=LeaseCheckpoint=true,CompactHashCheck=true",
-            "--corrupt-check-time=5m",
-            "--initial-corrupt-check",
-            "--auto-tls=false",
-            "--max-learners=3",
-            "--strict-reconfig-check=false",
-            "--listen-peer-urls=http://127.0.0.1:4,http://127.0.0.1:5",
-        ])
-        .expect("flags");
-        let serves: Vec<_> = config.listen_client.iter().map(|listen| listen.serves).collect();
-        assert_eq!(serves, [Serves::Grpc, Serves::Grpc, Serves::Http, Serves::Metrics]);
-        assert_eq!(config.progress_interval, Duration::from_secs(5));
-        assert!(config.force_new_cluster && config.quota_bytes == -1);
-        assert!(config.lease_checkpoints.is_some());
-        assert_eq!(config.max_learners, 3);
-        assert!(plain.strict_reconfig_check && !config.strict_reconfig_check);
-        assert_eq!(config.listen_peer.to_string(), "127.0.0.1:4");
-        assert_eq!(config.listen_peer_also[0].to_string(), "127.0.0.1:5");
-        assert_eq!(config.peer_urls, ["http://127.0.0.1:4", "http://127.0.0.1:5"]);
-        assert_eq!(config.corrupt_check_time, Some(Duration::from_secs(300)));
-        assert_eq!(config.compact_hash_check, Some(Duration::from_secs(60)));
-        assert!(config.initial_corrupt_check && plain.corrupt_check_time.is_none());
-    }
-
-    #[test]
-    fn a_zero_progress_interval_is_the_default_and_a_short_one_is_raised() {
-        for (flag, millis) in [("0s", 600_000), ("1ms", 100), ("150ms", 150)] {
-            let config = config(&[&format!("--watch-progress-notify-interval={flag}")]);
-            let interval = config.expect("flags").progress_interval;
-            assert_eq!(interval, Duration::from_millis(millis), "{flag}");
-        }
-    }
-
-    #[test]
-    fn invalid_values_are_rejected_with_a_reason() {
-        for (flag, text) in [
-            ("--logger=x", "--logger must be zap"),
-            ("--initial-cluster-state=old", "must be new or existing"),
-            ("--feature-gates=Nope=true", "unrecognized feature gate: Nope"),
-            ("--listen-client-urls=ftp://a:1", "URL scheme must be http"),
-            ("--listen-client-urls=https://127.0.0.1:1", "need --cert-file and --key-file"),
-            ("--log-level=loud", "--log-level must be one of"),
-            (
-                "--listen-peer-urls=https://127.0.0.1:1 --peer-cert-allowed-cn=a",
-                "need --peer-trusted-ca-file",
-            ),
-        ] {
-            let flags: Vec<&str> = flag.split(' ').collect();
-            let error = format!("{:#}", config(&flags).expect_err(flag));
-            assert!(error.contains(text), "{flag}: {error}");
-        }
-    }
-}
+mod tests;

@@ -14,9 +14,10 @@ const COMMON_NAME: &str = "trireme store";
 
 /// TLS flags; names are etcd's.
 #[derive(Debug, Clone, clap::Args)]
-#[allow(clippy::duplicated_attributes, reason = "three arguments are changed alike")]
+#[allow(clippy::duplicated_attributes, reason = "several arguments are changed alike")]
 #[command(
     mut_arg("client_cert_auth", switch),
+    mut_arg("peer_client_cert_auth", switch),
     mut_arg("auto_tls", switch),
     mut_arg("peer_auto_tls", switch)
 )]
@@ -42,7 +43,7 @@ pub(crate) struct TlsFlags {
     /// Serve client traffic with a self-signed certificate that is generated at start.
     #[arg(long, env = "ETCD_AUTO_TLS")]
     auto_tls: bool,
-    /// Cipher suites for client traffic [default: all secure ones].
+    /// Cipher suites for client and peer traffic [default: all secure ones].
     #[arg(long, env = "ETCD_CIPHER_SUITES", value_delimiter = ',')]
     cipher_suites: Vec<String>,
     /// Minimum TLS version: TLS1.2 or TLS1.3.
@@ -60,6 +61,9 @@ pub(crate) struct TlsFlags {
     /// Certificate authority of peers. Without it, peers need no certificate and trust the one in --peer-cert-file.
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
+    /// Require a certificate of --peer-trusted-ca-file from peers.
+    #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH")]
+    peer_client_cert_auth: bool,
     /// Client certificate for outgoing peer connections [default: --peer-cert-file].
     #[arg(long, env = "ETCD_PEER_CLIENT_CERT_FILE")]
     peer_client_cert_file: Option<PathBuf>,
@@ -87,17 +91,59 @@ impl TlsFlags {
         self.cert_file.is_some() || self.auto_tls
     }
 
-    /// Sets defaults from a directory with ca.crt, server.crt and server.key.
-    pub(super) fn fill(&mut self, dir: &Path) {
-        let file = |name: &str| Some(dir.join(name));
+    /// Sets defaults for client traffic from a directory with ca.crt, server.crt and server.key.
+    pub(super) fn fill_client(&mut self, dir: &Path) {
         self.client_cert_auth |= self.cert_file.is_none();
-        let (cert, key, ca) = (file("server.crt"), file("server.key"), file("ca.crt"));
-        self.cert_file = self.cert_file.take().or(cert.clone());
-        self.key_file = self.key_file.take().or(key.clone());
-        self.trusted_ca_file = self.trusted_ca_file.take().or(ca.clone());
-        self.peer_cert_file = self.peer_cert_file.take().or(cert);
-        self.peer_key_file = self.peer_key_file.take().or(key);
-        self.peer_trusted_ca_file = self.peer_trusted_ca_file.take().or(ca);
+        fill(dir, [&mut self.cert_file, &mut self.key_file, &mut self.trusted_ca_file]);
+    }
+
+    /// Sets defaults for peer traffic from such a directory.
+    pub(super) fn fill_peer(&mut self, dir: &Path) {
+        fill(
+            dir,
+            [&mut self.peer_cert_file, &mut self.peer_key_file, &mut self.peer_trusted_ca_file],
+        );
+    }
+
+    /// Refuses flags that restrict access if no URL has TLS. etcd would serve all clients then.
+    pub(super) fn check_applied(&self, config: &store::Config) -> Result<()> {
+        let given =
+            |flags: &[(&'static str, bool)]| flags.iter().find(|flag| flag.1).map(|flag| flag.0);
+        if let Some(flag) = given(&[
+            ("client-cert-auth", self.client_cert_auth),
+            ("trusted-ca-file", self.trusted_ca_file.is_some()),
+            ("client-crl-file", self.client_crl_file.is_some()),
+            ("client-cert-allowed-hostname", !self.client_cert_allowed_hostname.is_empty()),
+        ]) {
+            if config.client_tls.is_none() {
+                bail!("--{flag} needs an https URL in --listen-client-urls");
+            }
+            let plain = config.listen_client.iter().filter(|listen| !listen.secure);
+            for listen in plain.filter(|listen| listen.serves != store::Serves::Metrics) {
+                tracing::warn!(address = %listen.address, "--{flag} has no effect on a URL without TLS");
+            }
+        }
+        if config.client_tls.is_none() && self.has_certificate() {
+            tracing::warn!("--cert-file and --auto-tls have no effect: no client URL has TLS");
+        }
+        if config.peer_tls.is_some() {
+            return Ok(());
+        }
+        if let Some(flag) = given(&[
+            ("peer-client-cert-auth", self.peer_client_cert_auth),
+            ("peer-trusted-ca-file", self.peer_trusted_ca_file.is_some()),
+            ("peer-crl-file", self.peer_crl_file.is_some()),
+            ("peer-cert-allowed-cn", !self.peer_cert_allowed_cn.is_empty()),
+            ("peer-cert-allowed-hostname", !self.peer_cert_allowed_hostname.is_empty()),
+        ]) {
+            bail!("--{flag} needs an https URL in --listen-peer-urls");
+        }
+        if self.peer_cert_file.is_some() || self.peer_auto_tls {
+            tracing::warn!(
+                "--peer-cert-file and --peer-auto-tls have no effect: no peer URL has TLS"
+            );
+        }
+        Ok(())
     }
 
     /// TLS configuration for client traffic.
@@ -136,23 +182,26 @@ impl TlsFlags {
         }
         let client_ca = self.trusted_ca_file.clone();
         let tls = ServerTls { cert, key, client_ca, client_auth, alpn: vec!["h2", "http/1.1"] };
+        let allowed =
+            Allowed { hosts: self.client_cert_allowed_hostname.clone(), ..Allowed::default() };
+        Ok((Some(tls), Limits { crl: self.client_crl_file.clone(), allowed, ..self.limits()? }))
+    }
+
+    /// Versions and cipher suites, for clients and peers.
+    fn limits(&self) -> Result<Limits> {
         let limits = Limits {
-            crl: self.client_crl_file.clone(),
             min_version: version("--tls-min-version", &self.tls_min_version)?,
             max_version: self
                 .tls_max_version
                 .as_deref()
                 .map_or(Ok(Version::Tls13), |text| version("--tls-max-version", text))?,
             cipher_suites: self.cipher_suites.clone(),
-            allowed: Allowed {
-                hosts: self.client_cert_allowed_hostname.clone(),
-                ..Allowed::default()
-            },
+            ..Limits::default()
         };
         if limits.max_version < limits.min_version {
             bail!("--tls-max-version is older than --tls-min-version");
         }
-        Ok((Some(tls), limits))
+        Ok(limits)
     }
 
     /// Separate client certificate for outgoing peer connections, if any.
@@ -185,7 +234,11 @@ impl TlsFlags {
                  --peer-trusted-ca-file"
             );
         }
+        let (limits, has_ca) = (self.limits()?, self.peer_trusted_ca_file.is_some());
         match (&self.peer_cert_file, &self.peer_key_file) {
+            (Some(_), Some(_)) if self.peer_client_cert_auth && !has_ca => {
+                bail!("--peer-client-cert-auth needs --peer-trusted-ca-file")
+            }
             (Some(cert), Some(key)) => Ok(store::PeerTls {
                 ca: self.peer_trusted_ca_file.clone(),
                 cert: cert.clone(),
@@ -193,7 +246,11 @@ impl TlsFlags {
                 client: self.peer_client()?,
                 crl: self.peer_crl_file.clone(),
                 allowed,
+                limits,
             }),
+            _ if has_ca => {
+                bail!("--peer-trusted-ca-file needs --peer-cert-file and --peer-key-file")
+            }
             _ if self.peer_auto_tls => {
                 // All members derive the same authority from the cluster token. As in etcd, this prevents
                 // eavesdropping but not impersonation.
@@ -202,12 +259,19 @@ impl TlsFlags {
                 let issued = issue(&authority, hosts)?;
                 let dir = config.data_dir.join("fixtures").join("peer");
                 let (cert, key, ca) = save(&dir, &authority, &issued)?;
-                Ok(store::PeerTls { ca: Some(ca), cert, key, ..store::PeerTls::default() })
+                Ok(store::PeerTls { ca: Some(ca), cert, key, limits, ..store::PeerTls::default() })
             }
             _ => bail!(
                 "https peer URLs need --peer-cert-file and --peer-key-file, or --peer-auto-tls"
             ),
         }
+    }
+}
+
+/// Sets the paths of a certificate, its key and its authority, unless they are set.
+fn fill(dir: &Path, paths: [&mut Option<PathBuf>; 3]) {
+    for (path, name) in paths.into_iter().zip(["server.crt", "server.key", "ca.crt"]) {
+        path.get_or_insert_with(|| dir.join(name));
     }
 }
 

@@ -93,7 +93,7 @@ impl Adapter {
             applied.send_replace(Some(last));
             Ok(())
         });
-        applying.await.map_err(io::Error::other)?
+        applying.await.map_err(io::Error::other)?.map_err(crate::with_advice)
     }
 }
 

@@ -3,7 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use sha1::{Digest, Sha1};
-use stdx::{serve::Address, tls::Allowed};
+use stdx::{
+    serve::Address,
+    tls::{Allowed, Limits},
+};
 
 use crate::{Environment, Error, Faults, Reserve};
 
@@ -39,7 +42,7 @@ pub struct Config {
     /// Time between heartbeats.
     pub heartbeat: Duration,
     /// Election timeout: an election against a leader that is reachable but silent begins after
-    /// this time at the earliest, and after three times as long at the latest.
+    /// this time at the earliest. It grows on long links and slow machines.
     ///
     /// A leader whose process or host is down is replaced earlier, see
     /// [`failure_detection`](crate::failure_detection). A value other than [`DEFAULT_ELECTION`] is
@@ -138,6 +141,8 @@ pub struct PeerTls {
     pub crl: Option<PathBuf>,
     /// Names that are accepted in members' certificates.
     pub allowed: Allowed,
+    /// TLS versions and cipher suites of the listener. `crl` and `allowed` replace its other fields.
+    pub limits: Limits,
 }
 
 /// A member of the cluster.

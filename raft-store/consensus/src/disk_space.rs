@@ -5,6 +5,8 @@
 //! starts no election, and transfers leadership when it has it. Because every committed entry is on
 //! a member of that majority, one of them can be elected. Without such a majority a short member is
 //! as good a leader as any other; the user of this crate then has to reduce writes.
+//!
+//! A member with damaged data reports itself as short, to the same effect.
 
 use std::{
     collections::BTreeMap,
@@ -29,17 +31,28 @@ pub(crate) struct DiskSpace {
     peers: Arc<Peers>,
     /// Whether the local disk is.
     is_short: AtomicBool,
+    is_damaged: AtomicBool,
     /// Whether the other members' disks are, as last reported.
     others: Mutex<BTreeMap<u64, bool>>,
 }
 
 impl DiskSpace {
     pub(crate) fn new(replica: Arc<Replica>, peers: Arc<Peers>) -> Self {
-        Self { replica, peers, is_short: AtomicBool::new(false), others: Mutex::default() }
+        Self {
+            replica,
+            peers,
+            is_short: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
+            others: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_short(&self) -> bool {
-        self.is_short.load(Ordering::Acquire)
+        self.is_short.load(Ordering::Acquire) || self.is_damaged.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_damaged(&self) {
+        self.is_damaged.store(true, Ordering::Release);
     }
 
     pub(crate) fn set_short(&self, is_short: bool) {
@@ -74,7 +87,7 @@ impl DiskSpace {
             let yields = self.yields_leadership();
             self.replica.raft.runtime_config().elect(!yields);
             if yields && self.replica.is_leader() {
-                tracing::warn!("disk is short of space, transferring leadership");
+                tracing::warn!("disk is damaged or short of space, transferring leadership");
                 stop.guard(hand_over()).await;
             }
         }

@@ -51,6 +51,15 @@
 //! majorities, and only reads that trust a lease would need the wait; there are none here, see
 //! [`read_index`](crate::read_index).
 //!
+//! # Long links and slow machines
+//!
+//! Members measure the round trip to each other with their [health messages](crate::health). Each wait for another
+//! member above is longer by two to four round trips, and a heartbeat's response counts however late it comes.
+//!
+//! The [election timeout](election_timeout) is 500 ms, plus four round trips, plus 16 times the longest *delay* of the last
+//! minute, and at most 5 s. A delay is time by which a heartbeat was late, or in which this process did not run. So a
+//! leader that freezes on an idle machine is replaced after 500 ms, and one that has been 200 ms late after 3.7 s.
+//!
 //! # Example
 //!
 //! Members A, B and C, heartbeats every 50 ms, longest gap 52 ms. A leads. The ids are in the order
@@ -73,14 +82,16 @@
 //! * A leader that answers but makes no progress is not replaced; for slow disks see
 //!   [`slow_disk`](crate::slow_disk).
 //! * A cluster that has lost the majority of its voters has no leader until they return.
-//! * Everything above is an acceleration. If it fails or is wrong, openraft's election timeout
-//!   still applies.
+//! * A first stall of more than 500 ms without any delay before it costs the leadership; the next leader gets more time.
+//! * The detectors are an acceleration. If they fail or are wrong, the election timeout still applies, with pre-votes.
 
+mod election_timeout;
 mod fast_election;
 mod leader_silence;
 mod message_gaps;
 mod process_death;
 
+pub(crate) use election_timeout::fixed_election_timeout;
 pub(crate) use fast_election::FastElections;
 pub(crate) use leader_silence::SilentLeaderDetector;
 pub(crate) use process_death::ProcessDeathDetector;

@@ -114,9 +114,10 @@ impl Handle {
 
     /// Whether the cluster has a leader, as far as this member knows.
     ///
-    /// If it leads itself, a majority must have answered it within `silence`; otherwise another
+    /// If it leads itself, a majority must have answered it within `silence` and four round trips; otherwise another
     /// leader may have been elected.
     pub fn has_leader(&self, silence: Duration) -> bool {
+        let silence = silence + self.components.peers.links.round_trip() * 4;
         let metrics = self.components.replica.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
@@ -183,6 +184,16 @@ impl Handle {
     /// leadership](Self::yields_leadership).
     pub fn set_short_of_space(&self, is_short: bool) {
         self.components.disk_space.set_short(is_short);
+    }
+
+    /// Makes this member [yield leadership](Self::yields_leadership) from now on, because its data is damaged.
+    pub fn set_damaged(&self) {
+        self.components.disk_space.set_damaged();
+    }
+
+    /// Whether another member's process exists, however slow it is: its peer port accepts a connection.
+    pub async fn is_listening(&self, id: u64) -> bool {
+        self.components.leader_silence.is_listening(id).await
     }
 
     /// Whether this member leaves leadership to others: its disk is short of space, and those of a

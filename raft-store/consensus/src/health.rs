@@ -112,7 +112,10 @@ impl HealthMonitor {
             return None;
         }
         let request = self.peers.request(id, None, Request::Pulse(self.message()));
-        timeout(EXCHANGE_TIMEOUT, request).await.ok()?.ok()?.pulse
+        let started = Instant::now();
+        let response = timeout(EXCHANGE_TIMEOUT, request).await.ok()?.ok()?;
+        self.peers.links.get(id)?.round_trips.record(started.elapsed());
+        response.pulse
     }
 
     /// Whether a reported state differs from the local one at the same position.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use stdx::FailureLog;
 
 use crate::snapshot::{Progress, Receiver, blocking};
 
@@ -18,6 +19,7 @@ pub(crate) struct IncomingSnapshots {
     received: AtomicU64,
     /// The last snapshot whose stream has broken.
     partial: Mutex<Option<Partial>>,
+    pub(crate) verifications: Mutex<FailureLog>,
 }
 
 struct Partial {
@@ -27,7 +29,8 @@ struct Partial {
 
 impl IncomingSnapshots {
     pub(crate) fn new(dir: PathBuf) -> Self {
-        Self { dir, received: AtomicU64::new(0), partial: Mutex::new(None) }
+        let verifications = Mutex::new(FailureLog::new("verification of the leader's snapshot"));
+        Self { dir, verifications, received: AtomicU64::new(0), partial: Mutex::new(None) }
     }
 
     /// Continues a snapshot that was [kept](Self::keep), or begins a new one. Without an id it

@@ -30,6 +30,7 @@ mod bootstrap;
 mod commit_delay;
 mod components;
 mod config;
+mod damage;
 mod discovery;
 mod disk_space;
 mod early_commit;
@@ -73,6 +74,7 @@ pub use config::{
     Config, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DEFAULT_KEEP_ENTRIES, Initial, Member, PeerTls,
     cluster_id, member_id,
 };
+pub use damage::{DAMAGE_ADVICE, damaged, with_advice};
 pub use environment::{Environment, Io, LogDisk, Network, Visit, Write};
 pub use error::Error;
 pub use handle::{Handle, WeakHandle};

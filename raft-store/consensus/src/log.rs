@@ -4,7 +4,7 @@
 //! groups.
 //!
 //! When a log is opened, a torn end is cut off if its entries were never [acknowledged] as durable.
-//! A log that lost acknowledged entries, or is damaged further in, is refused.
+//! A log that lost acknowledged entries or notes, or is damaged in a part that it needs, is refused.
 
 mod acknowledged;
 mod committed;
@@ -42,11 +42,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    Config, LogDisk, Reserve,
+    Config, LogDisk, Reserve, StateMachine, damaged,
     snapshot::blocking,
     types::{LogId, RaftEntry, TypeConfig, Vote},
+    with_advice,
 };
-use acknowledged::Acknowledged;
+use acknowledged::{Acknowledged, AcknowledgedNotes};
 use entry_cache::EntryCache;
 use fsync_latency::FsyncLatency;
 use records::Records;
@@ -91,17 +92,19 @@ impl LogStore {
         let dir = config.data_dir.join("log");
         let load = |records: &Records| {
             let saved = records.load()?;
-            let acknowledged = Acknowledged::open(&dir.with_extension("acknowledged"))?;
+            let path = dir.with_extension("acknowledged");
+            let acknowledged = Acknowledged::open(&path)?;
             check_end(saved.last, acknowledged.position())?;
-            Ok((saved, acknowledged))
+            let notes = AcknowledgedNotes::open(&path, records.note_count()?)?;
+            Ok((saved, acknowledged, notes))
         };
         let check = |old| load(&Records::new(old)).map(drop);
         let disk: Arc<dyn LogDisk> = match &config.environment.disk {
             Some(disk) => disk.clone(),
-            None => directory::open(&dir, &config.reserve, &check).await?,
+            None => directory::open(&dir, &config.reserve, &check).await.map_err(with_advice)?,
         };
         let records = Records::new(config.faults.wrap(disk));
-        let (saved, acknowledged) = load(&records)?;
+        let (saved, acknowledged, notes) = load(&records).map_err(with_advice)?;
         let state = State {
             cache: EntryCache::default(),
             vote: saved.vote,
@@ -117,8 +120,28 @@ impl LogStore {
             state: Mutex::new(state),
         });
         let (requests, queue) = mpsc::channel(WRITE_QUEUE);
-        writer::spawn(shared.clone(), acknowledged, queue)?;
+        writer::spawn(shared.clone(), acknowledged, notes, queue)?;
         Ok(Self { shared, requests })
+    }
+
+    /// Refuses a state that this log can't continue.
+    pub(crate) fn check_state(&self, machine: &dyn StateMachine) -> io::Result<()> {
+        let applied = crate::wire::decode_meta(machine.meta()?)?.last_log_id;
+        let log = self.shared.state.lock();
+        match (applied, log.purged) {
+            // A state may be ahead of the entries after a crash, but a vote is durable before anything is applied.
+            (Some(applied), _) if log.vote.is_none() && log.last.is_none() => {
+                Err(damaged(format!(
+                    "the log is missing, although the state has applied entry {}",
+                    applied.index
+                )))
+            }
+            (_, Some(purged)) if applied < Some(purged) => Err(damaged(format!(
+                "the state is missing or outdated: it lacks entries up to {}, which the log has purged",
+                purged.index
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Histogram of fsyncs since the start.
@@ -217,7 +240,9 @@ impl LogStore {
             (state.cache.range(start.max(cache_start), end, bytes), end.min(cache_start).min(last))
         };
         let shared = self.shared.clone();
-        let mut entries = blocking(move || shared.records.range(start, disk_end, bytes)).await?;
+        let mut entries = blocking(move || shared.records.range(start, disk_end, bytes))
+            .await
+            .map_err(with_advice)?;
         let reached = entries.last().map_or(start, |entry| entry.log_id.index + 1);
         if reached == disk_end {
             entries.extend(from_cache);
@@ -249,9 +274,7 @@ fn check_end(last: Option<LogId>, acknowledged: Option<LogId>) -> io::Result<()>
     }
     let end = last.map_or_else(|| "holds no entry".to_owned(), |log| format!("ends at {log}"));
     Err(crate::wire::invalid(&format!(
-        "the log {end}, but entry {acknowledged} was acknowledged: its end is damaged or missing. \
-         Restore the disk, or remove this member from the cluster and add it again with an empty \
-         directory"
+        "the log {end}, but entry {acknowledged} was acknowledged: its end is damaged or missing"
     )))
 }
 

@@ -44,10 +44,12 @@ impl LogCompactor {
     /// member ends.
     pub(crate) async fn run(self: Arc<Self>) {
         let stop = &self.replica.stop;
+        let mut failures = stdx::FailureLog::new("log compaction");
         while stop.guard(self.wait_until_due()).await == Some(true) {
             let compact = async {
-                if let Err(error) = self.compact().await {
-                    tracing::warn!(error = stdx::chain(&error), "log compaction failed");
+                let outcome = self.compact().await;
+                failures.record(&outcome);
+                if outcome.is_err() {
                     sleep(COMPACTION_TIMEOUT).await;
                 }
             };

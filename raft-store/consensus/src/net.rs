@@ -8,9 +8,11 @@ pub(crate) mod bare;
 pub(crate) mod confirmations;
 pub(crate) mod connector;
 mod deferred;
+mod heartbeats;
 mod limits;
 pub(crate) mod link;
 mod requests;
+mod round_trips;
 pub(crate) mod service;
 mod streams;
 
@@ -40,15 +42,16 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use crate::{
+    StateMachine,
     adapter::Snapshot,
     snapshot::{self, Checkpoint, Progress},
     types::{LogId, Node, TypeConfig, Vote},
     wire,
 };
 use confirmations::Sent;
+use heartbeats::Heartbeats;
 use link::{ConnectionKind, Link, Links, UPGRADE_TIMEOUT};
 
 /// Time to open a stream, including a new connection.
@@ -66,47 +69,39 @@ pub(crate) type Client = pb::peer_client::PeerClient<tonic::transport::Channel>;
 /// Creates openraft's connections to other members.
 pub(crate) struct Factory {
     pub(crate) links: Arc<Links>,
+    pub(crate) machine: Arc<dyn StateMachine>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Factory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Network {
-        Network::new(&self.links, self.links.link(target, &node.peer_urls), ConnectionKind::Append)
+        Network::new(self, self.links.link(target, &node.peer_urls), ConnectionKind::Append)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Network {
-        Network::new(&self.links, self.links.link(target, &node.peer_urls), ConnectionKind::Control)
+        Network::new(self, self.links.link(target, &node.peer_urls), ConnectionKind::Control)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &Node) -> Network {
-        Network::new(
-            &self.links,
-            self.links.link(target, &node.peer_urls),
-            ConnectionKind::Snapshot,
-        )
+        Network::new(self, self.links.link(target, &node.peer_urls), ConnectionKind::Snapshot)
     }
 }
 
 /// openraft's connection to one member, for one purpose.
 pub(crate) struct Network {
     links: Arc<Links>,
+    machine: Arc<dyn StateMachine>,
     /// The link as of the creation. The member may have got other URLs since.
     first: Arc<Link>,
     kind: ConnectionKind,
-    heartbeats: Option<HeartbeatStream>,
-}
-
-/// Stays open between heartbeats, because opening a stream costs more than all the rest of a
-/// heartbeat.
-struct HeartbeatStream {
-    requests: mpsc::Sender<pb::AppendRequest>,
-    responses: Streaming<pb::AppendResponse>,
+    heartbeats: Heartbeats,
 }
 
 impl Network {
-    fn new(links: &Arc<Links>, first: Arc<Link>, kind: ConnectionKind) -> Self {
-        Self { links: links.clone(), first, kind, heartbeats: None }
+    fn new(factory: &Factory, first: Arc<Link>, kind: ConnectionKind) -> Self {
+        let (links, machine) = (factory.links.clone(), factory.machine.clone());
+        Self { links, machine, first, kind, heartbeats: Heartbeats::default() }
     }
 
     fn link(&self) -> Arc<Link> {
@@ -141,6 +136,17 @@ impl NetStreamAppend<TypeConfig> for Network {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
+            if self.kind == ConnectionKind::Control {
+                let heartbeats =
+                    futures::stream::unfold((self, input), |(network, mut input)| async {
+                        let (request, link) = (input.next().await?, network.link());
+                        let response = network.heartbeats.send(&network.links, link, request).await;
+                        let response =
+                            response.ok_or_else(|| unreachable("no response to a heartbeat"));
+                        Some((response, (network, input)))
+                    });
+                return Ok(Box::pin(heartbeats) as BoxStream<'s, _>);
+            }
             // openraft delays the first request after a failure, not the stream: a stream that was
             // opened before that request would try an unreachable member without a delay.
             let mut input = input.peekable();
@@ -155,16 +161,8 @@ impl NetStreamAppend<TypeConfig> for Network {
             let input = input.filter(move |request| ready(sent.add_if_needed(request)));
             let input = input.map(wire::append_request);
             let answer = move |response: &Rpc<_>| unanswered.answer(response);
-            if self.kind == ConnectionKind::Control {
-                let heartbeats =
-                    futures::stream::unfold((self, input), |(network, mut input)| async {
-                        let response = network.send_heartbeat(input.next().await?).await;
-                        Some((response, (network, input)))
-                    });
-                return Ok(Box::pin(heartbeats.inspect(answer)) as BoxStream<'s, _>);
-            }
-            let limit = option.soft_ttl().max(STREAM_OPEN_TIMEOUT);
             let link = self.link();
+            let limit = option.soft_ttl().max(STREAM_OPEN_TIMEOUT) + link.round_trips.usual() * 2;
             let responses = if is_single {
                 opened(limit, link.append_by_grpc(self.kind, input)).await?.boxed()
             } else {
@@ -182,7 +180,6 @@ type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 struct Unanswered {
     links: Arc<Links>,
     link: Arc<Link>,
-    is_for_heartbeats: bool,
     requests: Arc<Mutex<VecDeque<Sent>>>,
     /// Position up to which the member has reported its log as durable.
     matched: Arc<Mutex<Option<LogId>>>,
@@ -193,7 +190,6 @@ impl Unanswered {
         Self {
             links: network.links.clone(),
             link: network.link(),
-            is_for_heartbeats: network.kind == ConnectionKind::Control,
             requests: Arc::default(),
             matched: Arc::default(),
         }
@@ -202,7 +198,7 @@ impl Unanswered {
     /// Adds a request, unless it only tells a commit that the member has found [early](crate::early_commit). If the
     /// announcement was lost, the next heartbeat tells it.
     fn add_if_needed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        if request.entries.is_empty() && !self.is_for_heartbeats {
+        if request.entries.is_empty() {
             let known = (*self.link.announced.lock()).min(*self.matched.lock());
             if known.is_some() && request.leader_commit <= known {
                 return false;
@@ -242,39 +238,6 @@ async fn opened<T>(
     match timeout(limit, opening).await {
         Ok(opened) => opened.map_err(|status| rpc_error(&status)),
         Err(_) => Err(unreachable("no response to an append stream")),
-    }
-}
-
-impl Network {
-    /// Sends a heartbeat and waits for the response.
-    ///
-    /// Uses the open stream, or a new one if it has broken. If the caller stops waiting, the stream
-    /// is dropped, so that no later heartbeat gets this one's response.
-    async fn send_heartbeat(
-        &mut self,
-        request: pb::AppendRequest,
-    ) -> Rpc<StreamAppendResult<TypeConfig>> {
-        if let Some(mut stream) = self.heartbeats.take()
-            && stream.requests.send(request.clone()).await.is_ok()
-            && let Ok(Some(response)) = stream.responses.message().await
-        {
-            self.heartbeats = Some(stream);
-            return append_result(Ok(response));
-        }
-        let (requests, queue) = mpsc::channel(1);
-        // The server accepts the stream with its first message.
-        requests.send(request).await.map_err(|_| unreachable("a stream that has ended"))?;
-        let link = self.link();
-        let opening = link.append_by_grpc(self.kind, ReceiverStream::new(queue));
-        let mut responses = opened(STREAM_OPEN_TIMEOUT, opening).await?;
-        match responses.message().await {
-            Ok(Some(response)) => {
-                self.heartbeats = Some(HeartbeatStream { requests, responses });
-                append_result(Ok(response))
-            }
-            Ok(None) => Err(unreachable("no response to a heartbeat")),
-            Err(status) => Err(rpc_error(&status)),
-        }
     }
 }
 
@@ -347,7 +310,10 @@ impl NetSnapshot<TypeConfig> for Network {
         let state = wire::applied_state(meta.last_log_id.as_ref(), &meta.last_membership);
         let id = stdx::simulated::random().max(1);
         let start = pb::SnapshotStart { vote: Some(wire::vote(&vote)), state: Some(state), id };
-        let sending = self.send_snapshot(Arc::new(checkpoint), start);
+        let sending = async {
+            let checkpoint = self.verified(checkpoint).await?;
+            self.send_snapshot(Arc::new(checkpoint), start).await
+        };
         let response = tokio::select! {
             biased;
             response = sending => response?,
@@ -360,6 +326,32 @@ impl NetSnapshot<TypeConfig> for Network {
 }
 
 impl Network {
+    /// Verifies a copy of this member's state. That reads all of it, so only once the receiver is connected.
+    async fn verified(
+        &self,
+        checkpoint: Checkpoint,
+    ) -> Result<Checkpoint, StreamingError<TypeConfig>> {
+        let failed = |text: String| StreamingError::Unreachable(Unreachable::from_string(text));
+        let retry_delay = SNAPSHOT_RETRY_DELAY * MAX_SNAPSHOT_RETRIES;
+        let connected = async {
+            while !self.link().is_up() {
+                sleep(SNAPSHOT_RETRY_DELAY).await;
+            }
+        };
+        timeout(retry_delay, connected).await.map_err(|_| failed("not connected".to_owned()))?;
+        match checkpoint.verified(self.machine.clone()).await {
+            Ok(checkpoint) => Ok(checkpoint),
+            Err(error) => {
+                if error.kind() == io::ErrorKind::InvalidData {
+                    self.machine.report_damage(&error);
+                }
+                tracing::warn!(%error, "snapshot not sent");
+                sleep(retry_delay).await;
+                Err(failed(error.to_string()))
+            }
+        }
+    }
+
     /// Sends a copy of the state. When the stream breaks, sends the rest on a new one.
     async fn send_snapshot(
         &self,
@@ -367,6 +359,7 @@ impl Network {
         start: pb::SnapshotStart,
     ) -> Result<pb::SnapshotResponse, StreamingError<TypeConfig>> {
         let mut failures = 0;
+        let mut log = stdx::FailureLog::new(format!("snapshot for member {:x}", self.first.id));
         let mut received = Progress::default();
         loop {
             let (chunks, queue) = mpsc::channel(snapshot::READ_AHEAD_CHUNKS);
@@ -377,7 +370,10 @@ impl Network {
             let (read, response) = tokio::join!(reading, client.install_snapshot(request));
             read.map_err(|error| StreamingError::Network(network_error(&error)))?;
             let status = match response {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => {
+                    log.succeeded();
+                    return Ok(response.into_inner());
+                }
                 Err(status) => status,
             };
             let error = match rpc_error(&status) {
@@ -385,7 +381,7 @@ impl Network {
                 RPCError::Unreachable(error) => return Err(StreamingError::Unreachable(error)),
                 error => return Err(StreamingError::Network(NetworkError::new(&error))),
             };
-            tracing::info!(%error, "snapshot stream broken");
+            log.failed(&error);
             let before = received;
             while failures < MAX_SNAPSHOT_RETRIES {
                 failures += 1;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use proto::peer::{
     ForwardRequest, ForwardResponse, forward_request::Request, forward_response::Failure,
 };
-use stdx::{Shutdown, backoff::Backoff};
+use stdx::{FailureLog, Shutdown, backoff::Backoff};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{sleep, timeout},
@@ -31,8 +31,8 @@ use crate::{
 const MAX_QUEUED_REQUESTS: usize = 4096;
 /// Events that may wait for the component that handles them.
 const MAX_QUEUED_EVENTS: usize = 64;
-/// Time to open a stream.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time to open a stream, which takes up to seven round trips.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delays between attempts to open a stream.
 const RECONNECT_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(5), Duration::from_millis(300));
@@ -173,11 +173,14 @@ impl ControlStream {
     async fn run(mut self) {
         let peer = format!("{:x}", self.id);
         let mut backoff = RECONNECT_BACKOFF;
+        let mut failures = FailureLog::new(format!("connection to member {peer}"));
         while let Some(link) = self.links.get(self.id) {
+            let urls = link.connector.urls.join(",");
             let (out, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
             match timeout(OPEN_TIMEOUT, link.forward(ReceiverStream::new(queue))).await {
                 Ok(Ok(responses)) => {
                     backoff.reset();
+                    failures.succeeded();
                     tracing::debug!(peer, "peer connected");
                     link.set_up(true);
                     self.report(PeerEvent::Connected(self.id)).await;
@@ -190,8 +193,8 @@ impl ControlStream {
                     self.report(PeerEvent::Removed).await;
                     return;
                 }
-                Ok(Err(status)) => tracing::debug!(peer, %status, "peer not connected"),
-                Err(_) => tracing::debug!(peer, "peer not connected: timeout"),
+                Ok(Err(status)) => failures.failed(format!("{urls}: {}", status.message())),
+                Err(_) => failures.failed(format!("{urls}: timeout")),
             }
             self.reject_requests(backoff.next_delay()).await;
         }

@@ -42,7 +42,7 @@ const MAX_WAITING_READS: usize = 16 << 10;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time for [exact confirmations](crate::net::confirmations) that are missing after openraft's.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(100);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Receives the index of a round, or `None` when no leader was found.
 pub(crate) type Waiter = oneshot::Sender<Option<u64>>;
@@ -153,7 +153,13 @@ impl ReadIndexes {
         let since = Sent { term: read.committed_leader_id().term, number };
         let membership = self.replica.membership();
         let confirmed = confirmations.wait(own, witness, membership.get_joint_config(), since);
-        timeout(CONFIRMATION_TIMEOUT, confirmed).await.map_err(|_| Error::NotLeader)?;
+        let mut leadership = self.replica.watch_leadership();
+        let deposed = async { _ = leadership.wait_for(|now| now.term > since.term).await };
+        tokio::select! {
+            biased;
+            () = confirmed => {}
+            _ = timeout(CONFIRMATION_TIMEOUT, deposed) => return Err(Error::NotLeader),
+        }
         let covered = self.cover(LogId::new_term_index(since.term, read.index()), announced);
         timeout(READ_TIMEOUT, covered).await.ok().flatten().ok_or(Error::NotLeader)
     }

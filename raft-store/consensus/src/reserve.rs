@@ -234,6 +234,10 @@ pub fn storage_error(error: rocksdb::Error) -> io::Error {
         text if text.contains("While lock file") || text.contains("lock hold by") => {
             io::ErrorKind::ResourceBusy
         }
+        text if text.contains("No such file") || text.contains("Input/output error") => {
+            io::ErrorKind::InvalidData
+        }
+        _ if error.kind() == rocksdb::ErrorKind::Corruption => io::ErrorKind::InvalidData,
         _ => io::ErrorKind::Other,
     };
     io::Error::new(kind, error)

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use proto::peer::{self as pb, snapshot_chunk::Part};
 use tokio::sync::mpsc;
 
-use crate::wire;
+use crate::{StateMachine, wire};
 
 /// Bytes of a file in one message.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -37,6 +37,15 @@ impl Checkpoint {
 
     pub(crate) fn dir(&self) -> Option<&Path> {
         self.dir.as_deref()
+    }
+
+    /// Returns the copy if the state machine finds it intact. The checksums of chunks cover only the transfer.
+    pub(crate) async fn verified(self, machine: Arc<dyn StateMachine>) -> io::Result<Self> {
+        blocking(move || {
+            machine.verify(dir_of(&self)?)?;
+            Ok(self)
+        })
+        .await
     }
 }
 
@@ -255,4 +264,28 @@ where
     F: FnOnce() -> io::Result<T> + Send + 'static,
 {
     stdx::simulated::blocking(work).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_received_file_stays_in_its_directory_and_replaces_none() {
+        let root = tempfile::tempdir().unwrap();
+        let mut receiver = Receiver::create(root.path().join("in")).unwrap();
+        let mut write = |name: &str| {
+            receiver.write(&pb::SnapshotData {
+                file: name.into(),
+                last: true,
+                ..Default::default()
+            })
+        };
+        write("once").unwrap();
+        let absolute = root.path().join("out");
+        for name in ["once", "", ".", "../out", "a/../../out", absolute.to_str().unwrap()] {
+            assert!(write(name).is_err(), "{name}");
+        }
+        assert_eq!(file_names(root.path()).unwrap(), ["in/once"]);
+    }
 }

@@ -28,6 +28,7 @@ use crate::{
     bootstrap,
     components::{Components, Foundation},
     discovery,
+    failure_detection::fixed_election_timeout,
     identity::Identity,
     log::LogStore,
     net::{Factory, link::Links, service},
@@ -86,7 +87,8 @@ pub async fn start_on<L: Accept>(
     let more = more_listeners(&config).await?;
     let (server_tls, client_tls) = load_tls(&config)?;
     let scratch = prepare_directory(&config)?;
-    let (log, identity) = open_log(&mut config, client_tls.as_ref(), &shutdown).await?;
+    let (log, identity) =
+        open_log(&mut config, machine.as_ref(), client_tls.as_ref(), &shutdown).await?;
     let identity = Arc::new(identity);
     let network = config.environment.network.clone();
     let tasks = TaskGroup::start().map_err(|source| Error::io("starting Raft's task", source))?;
@@ -146,11 +148,18 @@ fn serve<L: Accept>(
 /// Opens the log and determines this member's identity, which replaces the id in the configuration.
 async fn open_log(
     config: &mut Config,
+    machine: &dyn StateMachine,
     tls: Option<&Arc<rustls::ClientConfig>>,
     shutdown: &Shutdown,
 ) -> Result<(LogStore, Identity), Error> {
     let mut log = LogStore::open(config).await.map_err(|source| {
         Error::io(format!("opening the log in {}", config.data_dir.display()), source)
+    })?;
+    log.check_state(machine).and_then(|()| machine.remove_leftovers()).map_err(|source| {
+        Error::io(
+            format!("comparing the state with the log in {}", config.data_dir.display()),
+            source,
+        )
     })?;
     if config.state == Initial::Existing && Identity::saved(&log)?.is_none() {
         let finding = discovery::find_identity(config, tls);
@@ -184,7 +193,7 @@ async fn start_raft(
         scratch.to_owned(),
         is_running.clone(),
     );
-    let factory = Factory { links: links.clone() };
+    let factory = Factory { links: links.clone(), machine: machine.clone() };
     let raft = Raft::new(config.id, Arc::new(raft_config(config)?), factory, log.clone(), adapter);
     let raft = raft.await.map_err(|fatal| Error::Fatal(fatal.to_string()))?;
     is_running.store(true, Ordering::Release);
@@ -211,7 +220,7 @@ fn load_tls(config: &Config) -> Result<Tls, Error> {
         allowed: files.allowed.clone(),
     };
     let (crl, allowed) = (files.crl.clone(), files.allowed.clone());
-    let limits = Limits { crl, allowed, ..Limits::default() };
+    let limits = Limits { crl, allowed, ..files.limits.clone() };
     Ok((Some(server.load_limited(&limits)?), Some(client.load()?)))
 }
 
@@ -238,7 +247,7 @@ fn prepare_directory(config: &Config) -> Result<PathBuf, Error> {
 /// more proposals.
 fn raft_config(config: &Config) -> Result<openraft::Config, Error> {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let election = millis(config.election);
+    let election = millis(fixed_election_timeout(config.election));
     let raft = openraft::Config {
         cluster_name: config.cluster_token.clone(),
         heartbeat_interval: millis(config.heartbeat),

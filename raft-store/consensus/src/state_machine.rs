@@ -22,6 +22,17 @@ pub trait StateMachine: Send + Sync + 'static {
     fn flush(&self) -> io::Result<()>;
     /// Writes a copy of the state, `meta` included, into `dir`, which does not exist yet.
     fn checkpoint(&self, dir: &Path) -> io::Result<()>;
+    /// Reads all of a copy, before it is sent and before it is installed. Damage is [`io::ErrorKind::InvalidData`]. Called
+    /// from any task.
+    fn verify(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
+    /// Reports that a copy of this very state is damaged. Called from any task.
+    fn report_damage(&self, _error: &io::Error) {}
+    /// Deletes what earlier runs left behind. Called at the start, once the state is known to fit the log.
+    fn remove_leftovers(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Replaces the state by the copy in `dir`. The caller deletes `dir` afterwards.
     fn install(&self, dir: &Path) -> io::Result<()>;
     /// Returns the index of the last applied entry, and a hash of everything that was applied up to

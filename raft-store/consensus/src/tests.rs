@@ -8,4 +8,5 @@ mod early_commits;
 mod failover;
 mod membership;
 mod proposals;
+mod slow_links;
 mod snapshots;

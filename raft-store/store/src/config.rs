@@ -120,6 +120,8 @@ pub struct Config {
     /// Whether client certificates name users.
     pub client_cert_auth: bool,
     pub cors: CorsConfig,
+    /// Whether the API is also served as JSON.
+    pub grpc_gateway: bool,
     /// Bytes that must stay free on the disk; `None` is 64 MiB, or an eighth of a small disk.
     pub min_free_bytes: Option<u64>,
     /// Space reserved for the log on a full disk. A member creates it when it starts, except in a
@@ -179,6 +181,7 @@ impl Config {
             slow_apply: DEFAULT_SLOW_APPLY,
             client_cert_auth: false,
             cors: CorsConfig::default(),
+            grpc_gateway: true,
             min_free_bytes: None,
             reserve: Reserve::default(),
             faults: Faults::default(),

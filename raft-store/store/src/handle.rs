@@ -261,6 +261,11 @@ impl Handle {
         self.inner.consensus.peer_down()
     }
 
+    /// Describes the damage to this member's data and the remedy; `None` while none is known.
+    pub fn damage(&self) -> Option<String> {
+        self.inner.machine.damage()
+    }
+
     /// This member's id.
     pub fn id(&self) -> u64 {
         self.inner.consensus.id()

@@ -122,6 +122,9 @@ async fn unhealthy(handle: &Handle, query: &Query) -> Option<String> {
             return Some(format!("ALARM {name}"));
         }
     }
+    if let Some(damage) = handle.damage() {
+        return Some(damage);
+    }
     if !handle.inner.has_leader() {
         return Some("RAFT NO LEADER".to_owned());
     }
@@ -174,7 +177,7 @@ async fn check(handle: &Handle, name: &str) -> Result<(), String> {
             let alarms = handle.inner.state().alarms.read().list(AlarmType::Corrupt);
             match alarms.first() {
                 Some(alarm) => Err(format!("alarm activated: {}", alarm.alarm().as_str_name())),
-                None => Ok(()),
+                None => handle.damage().map_or(Ok(()), Err),
             }
         }
         _ => Ok(()),

@@ -11,7 +11,7 @@ use crate::{
     AutoCompaction, Config, Error, Handle,
     auth::{Authentication, Caller, Tokens},
     auto_compaction,
-    corruption::{HashChecker, divergence},
+    corruption::{HashChecker, damage, divergence},
     disk_space::{self, SpaceMonitor},
     leadership,
     lease::{self, LeaseClient},
@@ -86,6 +86,15 @@ pub async fn start_on<L: stdx::serve::Accept>(
     mut config: Config,
     shutdown: Shutdown,
 ) -> Result<Handle, Error> {
+    tracing::info!(
+        name = config.name,
+        version = env!("CARGO_PKG_VERSION"),
+        etcd_version = crate::VERSION,
+        peer_urls = config.peer_urls.join(","),
+        client_urls = config.client_urls.join(","),
+        data_dir = %config.data_dir.display(),
+        "starting store member"
+    );
     let tokens = Tokens::new(&config.auth_token, config.auth_token_ttl)?;
     if config.environment.disk.is_none() {
         config.reserve = disk_space::create_reserve(&config.data_dir);
@@ -208,6 +217,7 @@ fn spawn_tasks(
     spawn("store-leadership", Box::pin(following));
     let fencing =
         divergence::follow(machine.clone(), consensus.clone(), proposer.clone(), leading.clone());
+    spawn("store-damage", Box::pin(damage::follow(machine.clone(), consensus.clone())));
     spawn("store-divergence", Box::pin(fencing));
     if let Some(interval) = config.corrupt_check_time {
         spawn("store-hash-check", Box::pin(checker.clone().check_periodically(interval)));

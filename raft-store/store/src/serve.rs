@@ -248,7 +248,9 @@ impl Endpoint {
         let request = Request::from_parts(head, body);
         let mut response = if request.method() == Method::OPTIONS {
             Response::new(stdx::serve::empty())
-        } else if request.uri().path().starts_with(gateway::PREFIX) {
+        } else if handle.inner.config.grpc_gateway
+            && request.uri().path().starts_with(gateway::PREFIX)
+        {
             let limit = self.handle.inner.config.max_request_bytes * 2 + JSON_OVERHEAD;
             Box::pin(gateway::respond(self.routes.clone(), peer, request, limit)).await
         } else {

@@ -20,7 +20,7 @@ use crate::{
         bbolt_reader::Reader,
         import::{self, Changes},
     },
-    state::schema::parse_revision,
+    state::{directory, schema::parse_revision},
 };
 
 /// SHA-256 after the database.
@@ -117,11 +117,17 @@ pub async fn restore(restore: Restore) -> Result<(), Error> {
         let text = format!("data-dir \"{}\" not empty or could not be read", dir.display());
         return Err(Error::Start(text));
     }
+    let existed = dir.exists();
     let made = make(restore).await;
-    if made.is_err()
-        && let Err(error) = fs::remove_dir_all(&dir)
-    {
-        tracing::debug!(%error, dir = %dir.display(), "incomplete data directory not removed");
+    if made.is_err() {
+        // Only what was created: the directory may be a mount point or a link, or have an owner that was chosen for it.
+        let removed =
+            ["raft", "store"].iter().try_for_each(|name| fs::remove_dir_all(dir.join(name)));
+        if let Err(error) =
+            removed.and_then(|()| if existed { Ok(()) } else { fs::remove_dir(&dir) })
+        {
+            tracing::debug!(%error, dir = %dir.display(), "incomplete data directory not removed");
+        }
     }
     made
 }
@@ -139,6 +145,8 @@ async fn make(restore: Restore) -> Result<(), Error> {
         let file = restore.file.clone();
         blocking(move || verify_checksum(&file)).await?;
     }
+    directory::create_private(&restore.data_dir)
+        .map_err(|error| Error::Start(error.to_string()))?;
     let applied = consensus::create_restored_log(&config.consensus()).await?;
     blocking(move || {
         let write = || {
@@ -186,8 +194,8 @@ fn check_members(restore: &Restore) -> Result<(), Error> {
     Ok(())
 }
 
-/// Compares a snapshot with the checksum at its end.
-pub(crate) fn verify_checksum(file: &Path) -> Result<(), Error> {
+/// Compares a snapshot with the checksum at its end; blocks.
+pub fn verify_checksum(file: &Path) -> Result<(), Error> {
     let read = || {
         let mut file = File::open(file)?;
         let length = file.metadata()?.len();

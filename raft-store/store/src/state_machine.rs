@@ -3,9 +3,9 @@
 
 use std::{
     io,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
@@ -28,7 +28,8 @@ use crate::{
         CurrentState, State,
         batch::Batch,
         compaction::Compactor,
-        disk::{Disk, invalid},
+        directory,
+        disk::{self, Disk, invalid},
         schema::{APPLIED, FENCED},
         write::{Failure, Writer},
     },
@@ -45,8 +46,8 @@ pub(crate) struct Machine {
     /// Term of the last applied entry.
     pub(crate) applied_term: watch::Sender<u64>,
     compactor: Compactor,
-    /// Directory of the states: the current one, and a snapshot that replaces it.
-    root: PathBuf,
+    /// The first damage that was found on the disk. It outlasts a snapshot: the disk is the same.
+    damage: OnceLock<String>,
     cache_bytes: usize,
     /// Database size in bytes from which writes are rejected.
     quota: Option<i64>,
@@ -61,8 +62,10 @@ pub(crate) struct Machine {
 impl Machine {
     /// Opens this member's state; blocks.
     pub(crate) fn open(config: &Config, tokens: Tokens) -> io::Result<Self> {
+        directory::create_private(&config.data_dir)?;
         let root = config.data_dir.join("store");
-        let state = State::open(&root, config.cache_bytes, &config.reserve)?;
+        let state = State::open(&root, config.cache_bytes, &config.reserve)
+            .map_err(consensus::with_advice)?;
         if state.auth.read().is_enabled() {
             tokens.follow(vec![TokenChange::Enabled]);
         }
@@ -78,7 +81,7 @@ impl Machine {
             tokens,
             applied_term: watch::Sender::new(0),
             compactor,
-            root,
+            damage: OnceLock::new(),
             cache_bytes: config.cache_bytes,
             quota: config.quota(),
             is_fenced,
@@ -95,6 +98,16 @@ impl Machine {
     /// Whether this replica has diverged from the cluster.
     pub(crate) fn is_fenced(&self) -> bool {
         self.is_fenced.load(Ordering::Acquire)
+    }
+
+    /// Describes the damage to this replica's data and the remedy; `None` while none is known.
+    pub(crate) fn damage(&self) -> Option<String> {
+        if let Some(cause) = self.current.load().disk.damage.get() {
+            self.damage.get_or_init(|| cause.clone());
+        }
+        let diverged = self.is_fenced().then_some("it has diverged from the cluster");
+        let cause = self.damage.get().map(String::as_str).or(diverged)?;
+        Some(format!("data of this member is damaged: {cause}. {}", consensus::DAMAGE_ADVICE))
     }
 
     /// Records durably that this replica has diverged from the cluster.
@@ -249,11 +262,24 @@ impl StateMachine for Machine {
         self.current.load().disk.checkpoint(dir)
     }
 
+    fn verify(&self, dir: &Path) -> io::Result<()> {
+        disk::verify(dir)
+    }
+
+    fn report_damage(&self, error: &io::Error) {
+        self.damage.get_or_init(|| error.to_string());
+    }
+
+    fn remove_leftovers(&self) -> io::Result<()> {
+        directory::remove_leftovers(self.current.load().disk.dir())
+    }
+
     fn install(&self, dir: &Path) -> io::Result<()> {
         let _installing = self.installing.lock();
         let old = self.current.load();
-        let disk = Disk::adopt(&self.root, dir, &old.disk)?;
+        let disk = Disk::adopt(dir, &old.disk)?;
         let state = State::load(disk, self.cache_bytes)?;
+        state.disk.make_current()?;
         // The snapshot may skip entries that revoked tokens: clients must authenticate again.
         self.tokens.follow(vec![TokenChange::Disabled]);
         if state.auth.read().is_enabled() {

@@ -21,6 +21,8 @@ use crate::{
     wire,
 };
 
+// The times between members hold for one network segment. Round trips are added where they are used.
+
 /// Time for the survivors to say whether they have lost the leader, too.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(50);
 /// Delay before they are asked again: they may notice a little later.
@@ -68,26 +70,48 @@ impl FastElections {
         let mut leadership = self.replica.watch_leadership();
         for campaign in 0..MAX_CAMPAIGNS {
             let (vote, last_log) = self.vote_and_log();
+            let round_trip = self.peers.links.round_trip();
+            let mut limit = CAMPAIGN_TIMEOUT;
             match self.ask_survivors(lost, &vote, last_log).await {
                 None => sleep(QUERY_INTERVAL).await,
                 Some(better) => {
                     if better > 0 || campaign > 0 {
                         let rank = u32::try_from(better).unwrap_or(u32::MAX);
-                        sleep(CANDIDATE_STAGGER.saturating_mul(rank)).await;
+                        sleep((CANDIDATE_STAGGER + round_trip * 2).saturating_mul(rank)).await;
                     }
                     let now = self.replica.leadership();
                     if now.term > old.term && now.leader.is_some_and(|leader| leader != lost) {
                         return;
                     }
                     self.campaign(vote, better).await;
+                    limit += round_trip * 4;
                 }
             }
             let elected = leadership.wait_for(|now| {
                 now.leader.is_some_and(|leader| leader != lost) && now.term > old.term
             });
-            if timeout(CAMPAIGN_TIMEOUT, elected).await.is_ok() {
+            if timeout(limit, elected).await.is_ok() {
                 return;
             }
+        }
+    }
+
+    /// The election timeout has passed: ends the lease on the leader, if one is known, and requests pre-votes.
+    pub(super) async fn time_out(&self, leader: Option<u64>) {
+        let (raft, (vote, _)) = (&self.replica.raft, self.vote_and_log());
+        // A transfer to another member only ends the lease.
+        if let Some(leader) = leader.filter(|leader| *leader == vote.leader_id.voted_for) {
+            let request = TransferLeaderRequest::new(vote, leader, None);
+            if raft.handle_transfer_leader(request).await.is_err() {
+                return;
+            }
+        }
+        // openraft elects a single voter without a timeout.
+        if self.replica.voters() != [self.replica.id]
+            && !self.disk_space.yields_leadership()
+            && let Err(fatal) = raft.trigger().elect(true).await
+        {
+            tracing::debug!(%fatal, "the core has stopped");
         }
     }
 
@@ -128,9 +152,9 @@ impl FastElections {
         };
         let survivors = voters.iter().filter(|id| **id != own_id && **id != lost);
         let links: Vec<_> = survivors.filter_map(|id| self.peers.links.get(*id)).collect();
-        let queries = links
-            .iter()
-            .map(|link| async { (link.id, link.request_vote(request, QUERY_TIMEOUT).await) });
+        let limit = QUERY_TIMEOUT + self.peers.links.round_trip() * 2;
+        let queries =
+            links.iter().map(|link| async { (link.id, link.request_vote(request, limit).await) });
         let mut agreeing = 1;
         let mut better = 0;
         for (id, response) in join_all(queries).await {
@@ -174,12 +198,13 @@ impl FastElections {
         }
         let rank = voters.iter().filter(|id| **id < own_id && is_up(id)).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
-        sleep(FIRST_ELECTION_STAGGER.saturating_mul(rank)).await;
+        let round_trip = self.peers.links.round_trip();
+        sleep((FIRST_ELECTION_STAGGER + round_trip * 2).saturating_mul(rank)).await;
         if self.supports_a_candidate().await {
             // A campaign in the next term would depose it just after its election.
             let mut leadership = self.replica.watch_leadership();
             let elected = leadership.wait_for(|now| now.leader.is_some());
-            if timeout(SUPPORT_TIMEOUT, elected).await.is_ok() {
+            if timeout(SUPPORT_TIMEOUT + round_trip * 4, elected).await.is_ok() {
                 return;
             }
         }

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::{FastElections, message_gaps::MessageGaps};
+use super::{FastElections, election_timeout::ElectionTimeout, message_gaps::MessageGaps};
 use crate::{config::DEFAULT_ELECTION, net::connector::Probe, peers::Peers, replica::Replica};
 
 /// Time between checks once the leader is about to count as silent.
@@ -13,7 +13,7 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A check that comes later than planned by more than this shows that this process did not run.
 const MIN_STALL: Duration = Duration::from_millis(15);
-/// Time for the host of a silent leader to complete a connection.
+/// Time for the host of a silent leader to complete a connection, besides two round trips.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(60);
 /// Delay before the same leader is investigated again.
 const INVESTIGATION_DELAY: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ pub(crate) struct SilentLeaderDetector {
     elections: Arc<FastElections>,
     gaps: MessageGaps,
     heartbeat: Duration,
-    election_timeout: Duration,
+    election_timeout: ElectionTimeout,
 }
 
 /// The leader's silence, and the limit above which it counts as silent.
@@ -44,6 +44,7 @@ impl SilentLeaderDetector {
         election_timeout: Duration,
     ) -> Self {
         let gaps = MessageGaps::default();
+        let election_timeout = ElectionTimeout::new(election_timeout);
         Self { replica, peers, elections, gaps, heartbeat, election_timeout }
     }
 
@@ -57,6 +58,9 @@ impl SilentLeaderDetector {
 
     /// A member begins to lead, or has opened a new stream of append requests.
     pub(crate) fn stream_started(&self, from: u64) {
+        if self.gaps.silence(from, Instant::now()).is_none() {
+            self.message_received(from);
+        }
         self.gaps.restart(from, Instant::now());
     }
 
@@ -81,24 +85,74 @@ impl SilentLeaderDetector {
     }
 
     fn limit(&self) -> Duration {
-        silence_limit(self.heartbeat, self.election_timeout, self.gaps.longest())
+        silence_limit(self.heartbeat, self.election_timeout.configured, self.gaps.longest())
+    }
+
+    fn election_timeout(&self) -> Duration {
+        // openraft sends a heartbeat at the first tick after the interval.
+        let delay = self.gaps.longest().saturating_sub(self.heartbeat * 5 / 4);
+        self.election_timeout.get(delay, self.peers.links.round_trip()).max(self.limit() * 2)
     }
 
     /// Checks the leader until this member ends.
     pub(crate) async fn run(self: Arc<Self>) {
+        let timer = self.replica.stop.guard(self.run_election_timer());
+        futures::future::join(self.check_leader(), timer).await;
+    }
+
+    /// Raft's randomised election timer, for what fast elections leave undecided.
+    async fn run_election_timer(&self) {
+        if self.election_timeout.configured != DEFAULT_ELECTION {
+            // openraft's timer has the configured timeout.
+            return;
+        }
+        let mut leadership = self.replica.watch_leadership();
+        let mut undecided_term = None;
+        loop {
+            self.wait_while_leading().await;
+            let now = *leadership.borrow_and_update();
+            let limit = self.election_timeout();
+            let percent = 100 + u32::try_from(stdx::simulated::random() % 50).unwrap_or(0);
+            match timeout(limit * percent / 100, leadership.changed()).await {
+                Ok(Ok(())) => continue,
+                Ok(Err(_)) => return,
+                Err(_) => {}
+            }
+            let is_lost = self.silence().is_none_or(|it| it.lasts > self.election_timeout());
+            if !is_lost || now.leader == Some(self.replica.id) {
+                continue;
+            }
+            // Terms in a row without a leader: votes may take longer than the timeout.
+            if now.leader.is_none()
+                && undecided_term.replace(now.term).is_some_and(|term| term + 1 == now.term)
+            {
+                self.election_timeout.back_off(limit);
+            }
+            self.elections.time_out(now.leader).await;
+        }
+    }
+
+    /// Records the time since `due` if it shows that this process did not run; returns whether it does.
+    fn record_stall(&self, due: Instant) -> bool {
+        let late = due.elapsed();
+        if late > MIN_STALL {
+            self.gaps.add_stall(late);
+            self.election_timeout.record_delay(late);
+        }
+        late > MIN_STALL
+    }
+
+    async fn check_leader(&self) {
         let stop = &self.replica.stop;
+        let mut logged_term = None;
         let mut next_check = Instant::now();
         let mut next_investigation = next_check;
         while stop.guard(sleep_until(next_check)).await.is_some() {
-            let now = Instant::now();
-            let late = now.saturating_duration_since(next_check);
-            if late > MIN_STALL {
-                self.gaps.add_stall(late);
-            }
-            if now >= next_investigation
+            self.record_stall(next_check);
+            if Instant::now() >= next_investigation
                 && let Some(leader) = self.silent_leader()
             {
-                if stop.guard(self.investigate(leader)).await.is_none() {
+                if stop.guard(self.investigate(leader, &mut logged_term)).await.is_none() {
                     return;
                 }
                 next_investigation = Instant::now() + INVESTIGATION_DELAY;
@@ -122,28 +176,51 @@ impl SilentLeaderDetector {
         })
     }
 
+    /// Probes a member's port; `None` if a timeout proves nothing, because this process did not run.
+    async fn probe(&self, id: u64) -> Option<Probe> {
+        let link = self.peers.links.get(id)?;
+        let deadline = Instant::now() + PROBE_TIMEOUT + link.round_trips.usual() * 2;
+        let probe = timeout_at(deadline, link.connector.probe()).await.ok();
+        let has_stalled = self.record_stall(deadline);
+        probe.or((!has_stalled).then_some(Probe::NoAnswer))
+    }
+
+    /// Whether a member's port accepts connections, or may.
+    pub(crate) async fn is_listening(&self, id: u64) -> bool {
+        self.peers.links.get(id).is_some()
+            && matches!(self.probe(id).await, Some(Probe::Listening) | None)
+    }
+
     /// Probes a silent leader's host. Replaces the leader if the host does not answer, or if the
     /// silence is too long even for a slow leader.
-    async fn investigate(&self, leader: u64) {
-        let Some(link) = self.peers.links.get(leader) else { return };
-        let probe = timeout(PROBE_TIMEOUT, link.connector.probe()).await;
-        let host_answers = matches!(probe, Ok(Probe::Listening));
+    async fn investigate(&self, leader: u64, logged_term: &mut Option<u64>) {
+        let probe = self.probe(leader).await;
+        if probe.is_none() && self.silence().is_some_and(|it| it.lasts < self.election_timeout()) {
+            return;
+        }
+        let host_answers = probe == Some(Probe::Listening);
         if !host_answers {
             self.gaps.interrupt(leader);
         }
         let silence = self.gaps.silence(leader, Instant::now()).unwrap_or_default();
-        let limit_if_slow = self.election_timeout.max(self.limit() * 2);
+        let limit_if_slow = self.election_timeout();
         if self.silent_leader() != Some(leader) || (host_answers && silence < limit_if_slow) {
             return;
         }
-        tracing::warn!(
-            leader = format!("{leader:x}"),
-            ?silence,
-            longest_gap = ?self.gaps.longest(),
-            host_answers,
-            "leader unreachable, starting election"
-        );
+        let term = self.replica.leadership().term;
+        if logged_term.replace(term) != Some(term) {
+            tracing::warn!(
+                leader = format!("{leader:x}"),
+                ?silence,
+                longest_gap = ?self.gaps.longest(),
+                host_answers,
+                "leader unreachable, starting election"
+            );
+        }
         self.elections.replace(leader).await;
+        if host_answers && self.replica.leadership().term > term {
+            self.election_timeout.back_off(limit_if_slow);
+        }
     }
 }
 

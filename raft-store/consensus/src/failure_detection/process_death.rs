@@ -115,7 +115,7 @@ impl ProcessDeathDetector {
         let others = members.filter(|id| *id != self.replica.id && *id != dead);
         let queries = others.map(|id| async move {
             let query = self.peers.request(id, None, Request::IsDead(dead));
-            let response = timeout(QUERY_TIMEOUT, query).await;
+            let response = timeout(QUERY_TIMEOUT + self.peers.links.round_trip() * 3, query).await;
             Some((id, response.ok()?.ok()?.is_dead))
         });
         let responses: Vec<(u64, bool)> = join_all(queries).await.into_iter().flatten().collect();

@@ -9,6 +9,9 @@
 //! log is truncated, the position is lowered and synced.
 //!
 //! Writes alternate between two slots with checksums, so that one of them is always intact.
+//!
+//! Votes and other notes have no position, so the log counts their writes, and a second pair of slots has that count.
+//! Versions that don't know the count leave it unchanged in both places.
 
 use std::{fs::File, io, os::unix::fs::FileExt, path::Path, time::Duration};
 
@@ -24,21 +27,53 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The open file.
 pub(super) struct Acknowledged {
     file: File,
+    /// Offset of the first slot.
+    offset: u64,
     /// Sequence number of the newest slot.
     number: u64,
     position: Option<LogId>,
     synced: Instant,
 }
 
+/// The acknowledged count of writes with notes.
+pub(super) struct AcknowledgedNotes {
+    slots: Acknowledged,
+    pub(super) count: u64,
+}
+
+impl AcknowledgedNotes {
+    /// Refuses a log whose `count` is too low: with a lost vote, the member could vote twice in a term.
+    pub(super) fn open(path: &Path, count: u64) -> io::Result<Self> {
+        let slots = Acknowledged::open_at(path, 2 * SLOT_BYTES as u64)?;
+        if slots.position.is_some_and(|acknowledged| acknowledged.index > count) {
+            let text =
+                "the log lacks a vote or note that was acknowledged: its end is damaged or missing";
+            return Err(crate::wire::invalid(text));
+        }
+        Ok(Self { slots, count })
+    }
+
+    /// Records that another write is durable.
+    pub(super) fn increment(&mut self) -> io::Result<()> {
+        self.slots.raise(LogId::new_term_index(0, self.count + 1))?;
+        self.count += 1;
+        Ok(())
+    }
+}
+
 impl Acknowledged {
     /// Opens the file, or creates an empty one.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
+        Self::open_at(path, 0)
+    }
+
+    fn open_at(path: &Path, offset: u64) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut newest = (0, None);
         for slot in 0..2u64 {
             let mut bytes = [0; SLOT_BYTES];
-            match file.read_exact_at(&mut bytes, slot * SLOT_BYTES as u64) {
+            match file.read_exact_at(&mut bytes, offset + slot * SLOT_BYTES as u64) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => continue,
                 Err(error) => return Err(error),
@@ -50,7 +85,7 @@ impl Acknowledged {
             }
         }
         let (number, position) = newest;
-        Ok(Self { file, number, position, synced: Instant::now() })
+        Ok(Self { file, offset, number, position, synced: Instant::now() })
     }
 
     pub(super) fn position(&self) -> Option<LogId> {
@@ -81,7 +116,7 @@ impl Acknowledged {
             }
             None => {
                 self.position = None;
-                self.file.write_all_at(&[0; 2 * SLOT_BYTES], 0)?;
+                self.file.write_all_at(&[0; 2 * SLOT_BYTES], self.offset)?;
             }
         }
         self.file.sync_data()
@@ -91,7 +126,7 @@ impl Acknowledged {
         self.number += 1;
         self.position = Some(position);
         let bytes = encode(self.number, &position);
-        self.file.write_all_at(&bytes, (self.number % 2) * SLOT_BYTES as u64)
+        self.file.write_all_at(&bytes, self.offset + (self.number % 2) * SLOT_BYTES as u64)
     }
 }
 

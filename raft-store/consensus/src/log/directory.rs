@@ -91,11 +91,14 @@ fn format(dir: &Path) -> io::Result<Format> {
     match fs::read(&path) {
         Ok(text) if text == FORMAT_2.as_bytes() => Ok(Format::Segments),
         Ok(text) if text.starts_with(b"MANIFEST-") => Ok(Format::RocksDb),
-        Ok(text) => Err(wire::invalid(&format!(
-            "{} names a format that this version does not know: {:?}",
-            path.display(),
-            String::from_utf8_lossy(&text).trim_end()
-        ))),
+        Ok(text) => Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            format!(
+                "{} names a format that this version does not know: {:?}",
+                path.display(),
+                String::from_utf8_lossy(&text).trim_end()
+            ),
+        )),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Format::Missing),
         Err(error) => Err(error),
     }

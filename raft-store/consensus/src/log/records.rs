@@ -17,6 +17,7 @@ use crate::{
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
+const NOTE_COUNT: &str = "note-count";
 
 /// Bytes of entries in memory while a log is checked.
 const CHECK_PAGE_BYTES: usize = 4 << 20;
@@ -82,6 +83,15 @@ impl Records {
 
     pub(super) fn note(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         self.disk.get(&note_key(name))
+    }
+
+    /// Number of writes with a vote or with a note of another module.
+    pub(super) fn note_count(&self) -> io::Result<u64> {
+        let Some(bytes) = self.note(NOTE_COUNT)? else { return Ok(0) };
+        bytes
+            .try_into()
+            .map(u64::from_be_bytes)
+            .map_err(|_| wire::invalid("a count of the wrong length"))
     }
 
     /// Returns entries in `[start, end)`: at most `bytes` of them, but at least one.
@@ -155,6 +165,10 @@ impl Batch {
 
     pub(super) fn vote(&mut self, vote: &Vote) {
         self.note(VOTE, &wire::vote(vote).encode_to_vec());
+    }
+
+    pub(super) fn note_count(&mut self, count: u64) {
+        self.note(NOTE_COUNT, &count.to_be_bytes());
     }
 
     pub(super) fn committed(&mut self, committed: &LogId) {

@@ -111,6 +111,43 @@ async fn a_log_that_is_damaged_in_the_middle_is_refused() {
     });
     let error = scratch.open().await.err().expect("refused").to_string();
     assert!(error.contains("is corrupt at byte"), "{error}");
+    assert!(error.ends_with(crate::DAMAGE_ADVICE), "{error}");
+}
+
+#[tokio::test]
+async fn a_log_that_lost_its_last_vote_is_refused() {
+    let scratch = Scratch::filled().await;
+    let mut log = scratch.open().await.unwrap();
+    log.save_vote(&Vote::new(9, 9)).await.unwrap();
+    drop(log);
+    scratch.change(|bytes| *bytes.last_mut().unwrap() ^= 2);
+    let error = scratch.open().await.err().expect("refused").to_string();
+    assert!(error.contains("lacks a vote"), "{error}");
+}
+
+#[tokio::test]
+async fn damage_to_an_entry_matters_only_until_it_is_purged() {
+    let scratch = Scratch::new();
+    let mut log = scratch.open().await.unwrap();
+    log.save_vote(&Vote::new(1, 7)).await.unwrap();
+    for index in 0..10 {
+        append(&mut log, index).await;
+        log.sync().await.unwrap();
+    }
+    log.purge(at(5)).await.unwrap();
+    close(log).await;
+    for index in 1..10 {
+        scratch.change(|bytes| {
+            let start = bytes.windows(100).position(|window| window == [index; 100]).unwrap();
+            bytes[start + 50] ^= 1;
+        });
+        let opened = scratch.open().await;
+        assert_eq!(opened.is_ok(), index <= 5, "entry {index}");
+        let Ok(mut log) = opened else { continue };
+        assert_eq!(log.try_get_log_entries(6..).await.unwrap().len(), 4);
+        assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(1, 7)));
+        close(log).await;
+    }
 }
 
 #[tokio::test]

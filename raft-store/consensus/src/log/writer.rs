@@ -16,7 +16,11 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{Arc, Shared, acknowledged::Acknowledged, records::Batch};
+use super::{
+    Arc, Shared,
+    acknowledged::{Acknowledged, AcknowledgedNotes},
+    records::Batch,
+};
 use crate::{
     is_full,
     reserve::RETRY_INTERVAL,
@@ -65,9 +69,10 @@ enum Completion {
 pub(super) fn spawn(
     shared: Arc<Shared>,
     acknowledged: Acknowledged,
+    notes: AcknowledgedNotes,
     queue: mpsc::Receiver<Request>,
 ) -> io::Result<()> {
-    let writer = Writer { shared, acknowledged, failure: None, committed: None };
+    let writer = Writer { shared, acknowledged, notes, failure: None, committed: None };
     if stdx::simulated::is_on() {
         stdx::task::spawn("consensus-log", writer.run(queue));
         return Ok(());
@@ -84,6 +89,7 @@ pub(super) fn spawn(
 struct Writer {
     shared: Arc<Shared>,
     acknowledged: Acknowledged,
+    notes: AcknowledgedNotes,
     /// The error after which nothing is written any more.
     failure: Option<String>,
     /// Committed position on disk.
@@ -143,6 +149,8 @@ impl Writer {
         let mut next = Some(first);
         while let Some(request) = next {
             group.changes.needs_sync |= !matches!(request, Request::Purge { .. });
+            group.changes.has_notes |=
+                matches!(request, Request::Vote { .. } | Request::Note { .. });
             if let Request::Close { done } = request {
                 group.closing = Some(done);
                 break;
@@ -154,6 +162,9 @@ impl Writer {
                 break;
             }
             next = queue.try_recv().ok();
+        }
+        if group.changes.has_notes {
+            group.changes.batch.note_count(self.notes.count + 1);
         }
         group.changes.committed = *self.shared.committed.borrow();
         if let Some(committed) = &group.changes.committed
@@ -207,6 +218,9 @@ impl Writer {
             self.acknowledged.raise(last)?;
             self.shared.durable.send_replace(Some(last));
         }
+        if changes.has_notes {
+            self.notes.increment()?;
+        }
         Ok(())
     }
 
@@ -257,6 +271,7 @@ struct Group {
 struct Changes {
     batch: Batch,
     needs_sync: bool,
+    has_notes: bool,
     /// Committed position that is written along.
     committed: Option<LogId>,
     /// The log is first truncated to entries below this index.

@@ -28,6 +28,7 @@ use super::{
     confirmations::Confirmations,
     connector::Connector,
     limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES},
+    round_trips::RoundTrips,
 };
 use crate::{
     Network,
@@ -149,6 +150,13 @@ impl Links {
         self.links.lock().get(&id).cloned()
     }
 
+    /// The longest usual round trip to a connected member.
+    pub(crate) fn round_trip(&self) -> Duration {
+        let links = self.links.lock();
+        let connected = links.values().filter(|link| link.is_up());
+        connected.map(|link| link.round_trips.usual()).max().unwrap_or_default()
+    }
+
     pub(crate) fn remove(&self, id: u64) {
         self.links.lock().remove(&id);
     }
@@ -164,6 +172,7 @@ impl Links {
             snapshot: channel(&connector),
             connector,
             up_since,
+            round_trips: RoundTrips::default(),
             needs_grpc: AtomicBool::new(false),
             announced: Mutex::default(),
         }
@@ -176,6 +185,7 @@ type UpSince = Arc<Mutex<Option<Instant>>>;
 pub(crate) struct Link {
     pub(crate) id: u64,
     pub(crate) connector: Connector,
+    pub(crate) round_trips: RoundTrips,
     identity: Arc<Identity>,
     append: Channel,
     control: Channel,
@@ -261,7 +271,10 @@ impl Link {
         requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
     ) -> Result<Messages<pb::ForwardResponse>, Status> {
         self.client(ConnectionKind::Control).membership(pb::MembershipRequest {}).await?;
+        let started = Instant::now();
         let bare = self.open_bare(FORWARD_PATH).await?;
+        // A first estimate, from the connection and its upgrade.
+        self.round_trips.record(started.elapsed() / 2);
         self.needs_grpc.store(bare.is_none(), Ordering::Relaxed);
         match bare {
             Some(connection) => Ok(connection.call(requests).boxed()),

@@ -128,6 +128,9 @@ impl Service {
                 Some(Part::End(end)) => {
                     let checkpoint = blocking(move || receiver.finish(&end)).await;
                     let checkpoint = checkpoint.map_err(|error| disk_error(&error))?;
+                    let checkpoint = checkpoint.verified(self.components.machine.clone()).await;
+                    self.components.snapshots.verifications.lock().record(&checkpoint);
+                    let checkpoint = checkpoint.map_err(unavailable)?;
                     let snapshot = Snapshot { meta, snapshot: checkpoint };
                     let raft = &self.components.replica.raft;
                     let installed = raft.install_full_snapshot(vote, snapshot).await;

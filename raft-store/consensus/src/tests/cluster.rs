@@ -34,6 +34,8 @@ pub(crate) struct Memory {
     state: Mutex<State>,
     flushed: Mutex<State>,
     installs: AtomicU64,
+    /// Number of further copies that count as damaged.
+    pub(crate) damaged_copies: AtomicU64,
     flush_time: Mutex<Duration>,
 }
 
@@ -92,6 +94,16 @@ impl StateMachine for Memory {
         fs::create_dir_all(dir.join("sub"))?;
         fs::write(dir.join("meta"), state.meta.unwrap_or_default())?;
         fs::write(dir.join("sub/values"), state.values.join("\n"))
+    }
+
+    fn verify(&self, _: &Path) -> std::io::Result<()> {
+        match self
+            .damaged_copies
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1))
+        {
+            Ok(_) => Err(std::io::ErrorKind::InvalidData.into()),
+            Err(_) => Ok(()),
+        }
     }
 
     fn install(&self, dir: &Path) -> std::io::Result<()> {

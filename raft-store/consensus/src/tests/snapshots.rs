@@ -19,7 +19,7 @@ use super::cluster::{Cluster, wait_until};
 use crate::Initial;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lags_too_far_gets_a_snapshot() {
+async fn a_member_that_lags_too_far_installs_the_first_intact_snapshot() {
     let mut cluster = Cluster::with_kept_entries(3, 20).await;
     let leader = cluster.leader().await;
     let down = cluster.others(leader)[0];
@@ -31,8 +31,10 @@ async fn a_member_that_lags_too_far_gets_a_snapshot() {
     for member in cluster.others(down) {
         cluster.handle(member).compact_log().await.unwrap();
     }
+    cluster.machine(down).damaged_copies.store(2, Ordering::Release);
     cluster.restart(down).await;
     cluster.wait_caught_up().await;
+    assert_eq!(cluster.machine(down).damaged_copies.load(Ordering::Acquire), 0);
     assert!(cluster.machine(down).installs() > 0);
     cluster.propose_until_done(down, "after").await;
     cluster.wait_caught_up().await;

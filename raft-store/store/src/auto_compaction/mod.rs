@@ -106,16 +106,18 @@ pub(crate) async fn run(
     let mut schedule = Schedule::new(mode, Instant::now());
     let mut checks = interval(schedule.check_interval().max(Duration::from_millis(1)));
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut failures = stdx::FailureLog::new("auto-compaction");
     loop {
         checks.tick().await;
         let due = schedule.due(Instant::now(), current.load().revision());
         let Some(revision) = due.filter(|_| *leading.borrow()) else { continue };
         match proposer.propose(compaction(revision)).await {
             Ok(_) | Err(Error::Compacted) => {
+                failures.succeeded();
                 tracing::info!(revision, "auto-compaction done");
                 schedule.succeeded(Instant::now(), revision);
             }
-            Err(error) => tracing::warn!(%error, revision, "auto-compaction failed"),
+            Err(error) => failures.failed(error),
         }
     }
 }

@@ -8,7 +8,10 @@
 //! * On request, with etcd's flags: the stored data is read and hashed as etcd does it, when a
 //!   member starts and periodically by the leader. A difference raises etcd's CORRUPT alarm, and
 //!   then no member serves keys.
+//!
+//! Files whose own checksums are wrong are a different case: see [`damage`].
 
+pub(crate) mod damage;
 pub(crate) mod divergence;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

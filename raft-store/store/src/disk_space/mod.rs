@@ -75,6 +75,7 @@ use std::{
 
 use consensus::Reserve;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+use stdx::FailureLog;
 use tokio::{
     sync::watch,
     time::{Interval, MissedTickBehavior},
@@ -158,6 +159,7 @@ impl SpaceMonitor {
     /// Measures the database and its disk until the task is aborted.
     pub(crate) async fn measure(self: Arc<Self>) {
         let mut ticks = ticks();
+        let mut failures = FailureLog::new("measurement of free disk space");
         loop {
             ticks.tick().await;
             let state = self.current.load();
@@ -168,10 +170,11 @@ impl SpaceMonitor {
             drop(state);
             match free_space::check(&self.data_dir, self.min_free_bytes, &self.reserve) {
                 Ok(is_short) => {
+                    failures.succeeded();
                     self.is_short.store(is_short, Ordering::Relaxed);
                     self.is_measured.store(true, Ordering::Release);
                 }
-                Err(error) => tracing::debug!(%error, "free disk space unknown"),
+                Err(error) => failures.failed(error),
             }
         }
     }
@@ -199,6 +202,7 @@ impl SpaceMonitor {
         let id = self.consensus.id();
         let alarm_after = if self.auto_disarm { ALARM_AFTER_CHECKS } else { 1 };
         let mut short_checks = 0;
+        let mut failures = FailureLog::new("update of the NOSPACE alarm");
         loop {
             ticks.tick().await;
             if self.auto_disarm {
@@ -208,22 +212,21 @@ impl SpaceMonitor {
             let is_active = self.current.load().alarms.read().is_active_for(AlarmType::Nospace, id);
             if is_active || short_checks < alarm_after {
                 if self.auto_disarm {
-                    self.disarm().await;
+                    self.disarm(&mut failures).await;
                 }
                 continue;
             }
-            match self.proposer.activate_alarm(AlarmType::Nospace, id).await {
-                Ok(()) => tracing::warn!("disk short of space, NOSPACE alarm raised"),
-                Err(error) => {
-                    tracing::warn!(%error, "disk short of space, NOSPACE alarm not raised yet");
-                }
+            let raised = self.proposer.activate_alarm(AlarmType::Nospace, id).await;
+            failures.record(&raised);
+            if raised.is_ok() {
+                tracing::warn!("disk short of space, NOSPACE alarm raised");
             }
         }
     }
 
     /// Disarms this member's alarm if it has space again, and as leader those of disconnected
     /// members.
-    async fn disarm(&self) {
+    async fn disarm(&self, failures: &mut FailureLog) {
         let state = self.current.load();
         let alarms = state.alarms.read().list(AlarmType::Nospace);
         if alarms.is_empty() || !self.is_measured.load(Ordering::Acquire) {
@@ -244,9 +247,10 @@ impl SpaceMonitor {
             }
             let action = AlarmAction::Deactivate.into();
             let request = AlarmRequest { action, member_id: id, alarm: alarm.alarm };
-            match self.proposer.alarm(request).await {
-                Ok(_) => tracing::info!(member = id, total, "NOSPACE alarm disarmed"),
-                Err(error) => tracing::warn!(%error, member = id, "NOSPACE alarm not disarmed"),
+            let disarmed = self.proposer.alarm(request).await;
+            failures.record(&disarmed);
+            if disarmed.is_ok() {
+                tracing::info!(member = id, total, "NOSPACE alarm disarmed");
             }
         }
     }

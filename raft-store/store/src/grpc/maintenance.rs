@@ -33,7 +33,9 @@ impl Service {
         if self.handle.inner.machine.is_fenced() {
             errors.push(Error::Corrupt.to_string());
         }
-        if self.handle.inner.consensus.yields_leadership() {
+        if let Some(damage) = self.handle.damage() {
+            errors.push(damage);
+        } else if self.handle.inner.consensus.yields_leadership() {
             let id = self.handle.id();
             errors.push(format!("memberID:{id} disk short of space, does not lead "));
         }

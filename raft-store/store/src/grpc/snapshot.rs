@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::{Error, Handle, snapshot_file};
+use crate::{Error, Handle, snapshot_file, state::directory::EXPORT_PREFIX};
 
 /// Size of a message.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -39,7 +39,7 @@ type Answer = Result<SnapshotResponse, Status>;
 pub(super) async fn stream(handle: &Handle) -> Result<BoxStream<'static, Answer>, Error> {
     static NUMBER: AtomicU64 = AtomicU64::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    let name = format!("export-{}-{number}.db", std::process::id());
+    let name = format!("{EXPORT_PREFIX}{}-{number}.db", std::process::id());
     let path = handle.inner.config.data_dir.join("store").join(name);
     let about = snapshot_file::ClusterInfo {
         status: handle.status(),

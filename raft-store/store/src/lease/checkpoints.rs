@@ -19,13 +19,12 @@ const MAX_LEASES_PER_ENTRY: usize = 1000;
 pub(crate) async fn run(lessor: Arc<Lessor>, consensus: consensus::Handle, every: Duration) {
     let mut ticks = tokio::time::interval(every);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut failures = stdx::FailureLog::new("lease checkpoint");
     loop {
         ticks.tick().await;
         let Some(term) = lessor.term() else { continue };
         for group in lessor.unrenewed(every).chunks(MAX_LEASES_PER_ENTRY) {
-            if let Err(error) = consensus.propose_in_term(term, entry(group.to_vec())).await {
-                tracing::debug!(error = stdx::chain(&error), "lease checkpoint not written");
-            }
+            failures.record(&consensus.propose_in_term(term, entry(group.to_vec())).await);
         }
     }
 }

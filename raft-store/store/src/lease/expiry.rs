@@ -17,6 +17,7 @@ const MAX_IDLE_WAIT: Duration = Duration::from_secs(60);
 
 /// Revokes expired leases until the task is aborted.
 pub(crate) async fn run(lessor: Arc<Lessor>, consensus: consensus::Handle) {
+    let mut failures = stdx::FailureLog::new("revocation of expired leases");
     loop {
         let wait = match lessor.next_deadline() {
             Some(end) => end,
@@ -33,6 +34,7 @@ pub(crate) async fn run(lessor: Arc<Lessor>, consensus: consensus::Handle) {
         let outcomes = futures::future::join_all(revoking).await;
         let mut failed = 0;
         for (id, outcome) in expired.iter().zip(outcomes) {
+            failures.record(&outcome);
             if outcome.is_err() {
                 failed += 1;
                 lessor.retry(*id, REVOCATION_RETRY_DELAY);

@@ -3,10 +3,12 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicI64, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,11 +27,10 @@ use super::{
     Rev,
     batch::Batch,
     deferred_writes::{Change, DeferredWrites, Family},
+    directory::{self, Files},
     schema::{APPLIED, KeyKind, parse_revision, revision_key},
 };
 
-/// File with the name of the current state's directory.
-const CURRENT_FILE: &str = "CURRENT-STATE";
 /// RocksDB's write buffer for versions.
 const REVISIONS_BUFFER_BYTES: usize = 8 << 20;
 /// RocksDB's write buffer for everything else.
@@ -55,62 +56,33 @@ pub(crate) struct Disk {
     deferred: RwLock<DeferredWrites>,
     /// Whether `deferred` has any, to be read without its lock.
     is_deferring: AtomicBool,
-}
-
-/// Directory of a state; deleted on drop once the state has been replaced.
-struct Files {
-    dir: PathBuf,
-    is_abandoned: AtomicBool,
-}
-
-impl Drop for Files {
-    fn drop(&mut self) {
-        if self.is_abandoned.load(Ordering::Acquire)
-            && let Err(error) = fs::remove_dir_all(&self.dir)
-        {
-            tracing::warn!(dir = %self.dir.display(), %error, "replaced state not removed");
-        }
-    }
+    /// The first damage that a read has found.
+    pub(crate) damage: OnceLock<String>,
 }
 
 impl Disk {
     /// Opens the current state's directory below `root`, or creates the first one.
     pub(crate) fn open(root: &Path, reserve: &Reserve) -> io::Result<Self> {
-        fs::create_dir_all(root)?;
-        let name = match fs::read_to_string(root.join(CURRENT_FILE)) {
-            Ok(name) => {
-                let name = name.trim();
-                let number = name.strip_prefix("state-").map(str::parse::<u64>);
-                if !matches!(number, Some(Ok(_))) {
-                    return Err(invalid("CURRENT-STATE does not name a state"));
-                }
-                name.to_owned()
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                set_current(root, "state-0")?;
-                "state-0".to_owned()
-            }
-            Err(error) => return Err(error),
-        };
-        remove_others(root, &name)?;
-        Self::open_at(root.join(name), reserve.clone())
+        Self::open_at(directory::current(root)?, reserve.clone())
     }
 
-    /// Moves a complete copy below `root`, makes it the current state, and opens it.
-    pub(crate) fn adopt(root: &Path, copy: &Path, old: &Self) -> io::Result<Self> {
-        let number = old
-            .dir()
-            .file_name()
-            .and_then(|name| name.to_str()?.strip_prefix("state-")?.parse::<u64>().ok())
-            .unwrap_or(0);
-        let name = format!("state-{}", number + 1);
-        let dir = root.join(&name);
-        if dir.exists() {
-            fs::remove_dir_all(&dir)?;
+    /// Moves a complete copy beside the old state and opens it. The old one stays current.
+    pub(crate) fn adopt(copy: &Path, old: &Self) -> io::Result<Self> {
+        Self::open_at(directory::move_in(copy, old.dir())?, old.reserve.clone())
+    }
+
+    /// Makes this the state that the next start opens.
+    pub(crate) fn make_current(&self) -> io::Result<()> {
+        self.reserve.open(|| directory::set_current(self.dir()))
+    }
+
+    /// Converts the error of a read, and records damage.
+    fn read_failed(&self, error: rocksdb::Error) -> io::Error {
+        let error = failed(error);
+        if error.kind() == io::ErrorKind::InvalidData {
+            self.damage.get_or_init(|| error.to_string());
         }
-        fs::rename(copy, &dir)?;
-        old.reserve.open(|| set_current(root, &name))?;
-        Self::open_at(dir, old.reserve.clone())
+        error
     }
 
     fn open_at(dir: PathBuf, reserve: Reserve) -> io::Result<Self> {
@@ -136,6 +108,7 @@ impl Disk {
                         buffered_from: AtomicI64::new(i64::MAX),
                         deferred,
                         is_deferring: AtomicBool::default(),
+                        damage: OnceLock::new(),
                     });
                 }
                 Err(error)
@@ -184,7 +157,7 @@ impl Disk {
         let mut how = ReadOptions::default();
         how.set_read_tier(ReadTier::Persisted);
         let key = KeyKind::Meta.key(APPLIED.as_bytes());
-        Ok(self.db.get_opt(key, &how).map_err(failed)?.map(Bytes::from))
+        Ok(self.db.get_opt(key, &how).map_err(|error| self.read_failed(error))?.map(Bytes::from))
     }
 
     /// All records of a kind, with their keys without the prefix.
@@ -194,7 +167,7 @@ impl Disk {
         let deferred = self.deferred_from(Family::Default, &from);
         let mut found = BTreeMap::new();
         for entry in self.db.iterator(IteratorMode::From(&from, Direction::Forward)) {
-            let (key, value) = entry.map_err(failed)?;
+            let (key, value) = entry.map_err(|error| self.read_failed(error))?;
             let Some((first, rest)) = key.split_first() else { continue };
             if *first != kind as u8 {
                 break;
@@ -230,7 +203,9 @@ impl Disk {
         let found =
             self.db.batched_multi_get_cf(self.family(KeyKind::REVISIONS_FAMILY), &keys, false);
         let decoded = found.into_iter().map(|value| {
-            let value = value.map_err(failed)?.map(|value| Bytes::copy_from_slice(&value));
+            let value = value
+                .map_err(|error| self.read_failed(error))?
+                .map(|value| Bytes::copy_from_slice(&value));
             value.map(decode).transpose()
         });
         decoded.collect()
@@ -246,7 +221,11 @@ impl Disk {
             Family::Default => KeyKind::DEFAULT_FAMILY,
             Family::Revisions => KeyKind::REVISIONS_FAMILY,
         };
-        Ok(self.db.get_cf(self.family(name), key).map_err(failed)?.map(Bytes::from))
+        Ok(self
+            .db
+            .get_cf(self.family(name), key)
+            .map_err(|error| self.read_failed(error))?
+            .map(Bytes::from))
     }
 
     /// Deferred changes from a key on. Read them before the database: a batch that is written
@@ -296,7 +275,7 @@ impl Disk {
             }
             cursor.next();
         }
-        cursor.status().map_err(failed)
+        cursor.status().map_err(|error| self.read_failed(error))
     }
 
     /// Writes a batch to memory; [`flush`](Self::flush) makes it durable. On a full disk the batch
@@ -468,23 +447,24 @@ fn family(buffer: usize) -> Options {
     options
 }
 
-/// Sets the name of the current state's directory, durably.
-fn set_current(root: &Path, name: &str) -> io::Result<()> {
-    stdx::file::replace(&root.join(CURRENT_FILE), name.as_bytes(), 0o644)?;
-    File::open(root)?.sync_all()
-}
-
-/// Deletes replaced states and interrupted copies.
-fn remove_others(root: &Path, current: &str) -> io::Result<()> {
-    for entry in fs::read_dir(root)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let is_state = name.to_str().is_some_and(|name| name.starts_with("state-"));
-        if is_state && name != current {
-            fs::remove_dir_all(entry.path())?;
+/// Reads every record of a copy, which checks all its checksums. Changes nothing.
+pub(crate) fn verify(dir: &Path) -> io::Result<()> {
+    let names = [KeyKind::DEFAULT_FAMILY, KeyKind::REVISIONS_FAMILY];
+    let mut options = options();
+    options.create_if_missing(false);
+    let db = DB::open_cf_for_read_only(&options, dir, names, false).map_err(failed)?;
+    for family in names.iter().filter_map(|name| db.cf_handle(name)) {
+        let mut how = ReadOptions::default();
+        how.fill_cache(false);
+        let mut cursor = db.raw_iterator_cf_opt(family, how);
+        cursor.seek_to_first();
+        while cursor.valid() {
+            cursor.next();
         }
+        cursor.status().map_err(failed)?;
     }
-    Ok(())
+    let applied = db.get(KeyKind::Meta.key(APPLIED.as_bytes())).map_err(failed)?;
+    applied.map(drop).ok_or_else(|| invalid("a state without a log position"))
 }
 
 pub(crate) fn failed(error: rocksdb::Error) -> io::Error {

@@ -10,6 +10,7 @@ pub(crate) mod compaction;
 pub(crate) mod compare;
 mod deferred_writes;
 pub(crate) mod digest;
+pub(crate) mod directory;
 pub(crate) mod disk;
 pub(crate) mod index;
 pub(crate) mod leases;

@@ -246,3 +246,13 @@ async fn a_websocket_carries_a_unary_request_in_several_messages() {
     socket.send(Message::text(r#""YQ==","keys_only":true}"#)).await.unwrap();
     assert_eq!(next_text(&mut socket).await, r#"{"header":{"revision":"1"}}"#);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_gateway_serves_no_keys() {
+    let cluster = Cluster::with(1, |config| config.grpc_gateway = false).await;
+    let url = cluster.serve(0).await;
+    for path in ["/v3/kv/range", "/v3beta/kv/range"] {
+        assert_eq!(post(&url, path, r#"{"key":"YQ=="}"#).await.0, 404);
+    }
+    assert_eq!(send(&url, "GET", "/version", "").await.status(), 200);
+}

@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 mod compaction;
 mod concurrency;
 mod corruption;
+mod damage;
 mod disk_space;
 mod etcd_interoperability;
 mod gateway;

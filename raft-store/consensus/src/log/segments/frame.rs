@@ -47,6 +47,7 @@ pub(super) enum Change<'a> {
 pub(super) struct Frame<'a> {
     /// Number of the oldest segment that the log needs.
     pub(super) oldest: u64,
+    pub(super) start: u64,
     /// Offset behind the frame.
     pub(super) end: u64,
     changes: &'a [u8],
@@ -110,7 +111,7 @@ impl<'a> Frame<'a> {
 
     fn of_body(offset: u64, mut body: &'a [u8]) -> Self {
         let end = offset + (HEADER_BYTES + body.len()) as u64;
-        Self { oldest: body.get_u64(), end, changes: body }
+        Self { oldest: body.get_u64(), start: offset, end, changes: body }
     }
 
     /// Calls `each` with the changes in order.
@@ -137,7 +138,7 @@ fn take_part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..length)
 }
 
-/// A segment's frames up to the first that isn't intact.
+/// A segment's intact frames.
 pub(super) struct Content<'a> {
     pub(super) salt: Salt,
     /// At least one.
@@ -153,21 +154,24 @@ pub(super) struct Content<'a> {
 impl<'a> Content<'a> {
     /// Returns `None` if the first frame, with which a segment is created, isn't intact.
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (&salt, mut rest) = bytes.split_first_chunk()?;
-        let (mut frames, mut last_frame, mut end) = (Vec::new(), None, SALT_BYTES as u64);
-        while let Some(frame) = Frame::decode(salt, end, rest) {
-            last_frame = Some((end, rest.split_off(..usize::try_from(frame.end - end).ok()?)?));
-            end = frame.end;
-            frames.push(frame);
+        let (&salt, rest) = bytes.split_first_chunk()?;
+        let mut frames = vec![Frame::decode(salt, SALT_BYTES as u64, rest)?];
+        let written = bytes.iter().rposition(|byte| *byte != 0)?;
+        loop {
+            let Frame { start, end, .. } = *frames.last()?;
+            let (from, to) = (usize::try_from(start).ok()?, usize::try_from(end).ok()?);
+            let Some(next) =
+                (to..written).find_map(|at| Frame::decode(salt, at as u64, &bytes[at..]))
+            else {
+                let (last_frame, rest) = ((start, &bytes[from..to]), &bytes[to..]);
+                return Some(Self { salt, frames, last_frame, end, rest });
+            };
+            frames.push(next);
         }
-        Some(Self { salt, frames, last_frame: last_frame?, end, rest })
     }
 
-    /// Whether an intact frame follows one that isn't. A crash can't cause that, because each frame is synced before
-    /// the next is written.
-    pub(super) fn has_gap(&self) -> bool {
-        let written = self.rest.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-        (1..written)
-            .any(|at| Frame::decode(self.salt, self.end + at as u64, &self.rest[at..]).is_some())
+    /// The frames up to the first that isn't intact.
+    pub(super) fn before_gap(&self) -> &[Frame<'a>] {
+        self.frames.chunk_by(|one, next| one.end == next.start).next().unwrap_or_default()
     }
 }

@@ -26,7 +26,7 @@ fn seeds() -> Vec<Vec<u8>> {
 /// The changes are decoded whatever the checksums say, which would refuse nearly every input.
 fn decode(input: &[u8]) -> Outcome {
     if let Some(content) = Content::decode(&[&[7; 4], input].concat()) {
-        assert!(!content.has_gap(), "no seed has a second frame");
+        assert_eq!(content.frames.len(), 1, "no seed has a second frame");
     }
     if input.len() < HEADER_BYTES + frame::EMPTY_BODY_BYTES {
         return Outcome::Refused;

@@ -16,14 +16,15 @@
 //! # After a crash
 //!
 //! All frames are read again to build the [index]. Only the last frame of the tail can be torn; it is cut off. Any other
-//! frame that isn't intact, and a missing segment, make the log unusable. Damage to the last frame looks like a torn
-//! write, and a missing tail like a shorter log: the [acknowledged position](super::acknowledged) detects both if
-//! entries are lost, but not if only a vote or another note is.
+//! frame that isn't intact makes the log unusable, [unless it is obsolete](replay), and so does a missing segment. Damage
+//! to the last frame looks like a torn write, and a missing tail like a shorter log: the
+//! [acknowledged position](super::acknowledged) detects both.
 
 mod frame;
 #[cfg(test)]
 pub(crate) mod fuzz;
 mod index;
+mod replay;
 #[cfg(test)]
 mod tests;
 
@@ -45,6 +46,7 @@ use parking_lot::Mutex;
 use crate::{LogDisk, Visit, Write, is_full, wire};
 use frame::{Content, Frame, SALT_BYTES, Salt};
 use index::{Index, Segment, after, damaged};
+use replay::{NOTES, Replay};
 
 /// Length from which a segment gets no more frames.
 const SEGMENT_BYTES: u64 = 8 << 20;
@@ -93,10 +95,7 @@ impl Segments {
         let segment = open_segment(dir, newest(dir)?, true)?;
         let bytes = read(&segment)?;
         let content = decode(&segment, &bytes)?;
-        if content.has_gap() {
-            return Err(damaged(segment.number, content.end));
-        }
-        let (index, oldest) = build_index(dir, &segment, &content)?;
+        let (index, oldest) = build_index(dir, &segment, &content.frames)?;
         // The last frame, or the name of the tail, may not be durable. After a failed sync the kernel even takes the
         // frame's pages for written, so it is written again.
         let (start, last) = content.last_frame;
@@ -114,7 +113,10 @@ impl Segments {
     pub(super) fn open_read_only(dir: &Path) -> io::Result<Self> {
         let segment = open_segment(dir, newest(dir)?, false)?;
         let bytes = read(&segment)?;
-        let (index, _) = build_index(dir, &segment, &decode(&segment, &bytes)?)?;
+        let content = decode(&segment, &bytes)?;
+        // Frames that were written during the read can look like a gap.
+        let (index, _) = build_index(dir, &segment, &content.frames)
+            .or_else(|_| build_index(dir, &segment, content.before_gap()))?;
         Ok(Self { index: Mutex::new(index), tail: None })
     }
 
@@ -126,9 +128,17 @@ impl Segments {
             tail.start_segment(&notes)?;
         }
         let (offset, oldest) = (tail.end, tail.oldest);
-        let bytes = tail.write(oldest, writes)?;
+        let purges = writes.iter().any(|write| matches!(write, Write::DeleteRange(..)));
+        let bytes = if purges {
+            let mut all = vec![Write::DeleteRange(NOTES.0.to_vec(), NOTES.1.to_vec())];
+            all.extend(self.index.lock().repeat_notes());
+            all.extend_from_slice(writes);
+            tail.write(oldest, &all)?
+        } else {
+            tail.write(oldest, writes)?
+        };
         self.index.lock().apply(&tail.segment, &Frame::encoded(offset, &bytes))?;
-        if writes.iter().any(|write| matches!(write, Write::DeleteRange(..))) {
+        if purges {
             let oldest = self.index.lock().oldest_segment().unwrap_or(tail.segment.number);
             tail.drop_before(oldest)?;
         }
@@ -243,21 +253,21 @@ impl LogDisk for Segments {
 }
 
 /// Replays the segments that the tail's last frame needs. Returns the number of the oldest, too.
-fn build_index(dir: &Path, tail: &Arc<Segment>, last: &Content<'_>) -> io::Result<(Index, u64)> {
-    let oldest = last.frames.last().map_or(tail.number, |frame| frame.oldest);
-    let mut index = Index::default();
+fn build_index(dir: &Path, tail: &Arc<Segment>, last: &[Frame<'_>]) -> io::Result<(Index, u64)> {
+    let oldest = last.last().map_or(tail.number, |frame| frame.oldest);
+    let mut replay = Replay::default();
     // All at once: the log's writer may be about to delete some.
     let older = (oldest..tail.number).map(|number| open_segment(dir, number, false));
     for segment in older.collect::<io::Result<Vec<_>>>()? {
         let bytes = read(&segment)?;
         let content = decode(&segment, &bytes)?;
+        replay.apply(&segment, &content.frames)?;
         if !content.rest.is_empty() {
-            return Err(damaged(segment.number, content.end));
+            replay.skip(&segment, content.end);
         }
-        content.frames.iter().try_for_each(|frame| index.apply(&segment, frame))?;
     }
-    last.frames.iter().try_for_each(|frame| index.apply(tail, frame))?;
-    Ok((index, oldest))
+    replay.apply(tail, last)?;
+    Ok((replay.finish()?, oldest))
 }
 
 fn decode<'a>(segment: &Segment, bytes: &'a [u8]) -> io::Result<Content<'a>> {

@@ -196,3 +196,15 @@ fn an_older_segment_that_is_missing_or_short_is_refused() {
     fs::remove_file(dir.path().join(name(1))).unwrap();
     assert!(open(&dir).unwrap_err().to_string().contains("0000000001.segment: No such file"));
 }
+
+#[test]
+fn damage_before_a_purge_that_does_not_repeat_the_notes_is_refused() {
+    let (dir, log) = create();
+    log.append(&[put(0, b"a"), Write::Put(b"mvote".into(), b"7".into())]).unwrap();
+    let vote = end(&log) as u64 - 1;
+    log.append(&[put(1, b"b")]).unwrap();
+    let mut tail = log.tail.unwrap().into_inner();
+    tail.write(1, &[Write::DeleteRange(key(0), key(1))]).unwrap();
+    tail.segment.file.write_all_at(b"!", vote).unwrap();
+    assert!(open(&dir).unwrap_err().to_string().contains("is corrupt"));
+}
