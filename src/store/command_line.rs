@@ -31,14 +31,12 @@ const IGNORED: &[Ignored] = &[
     Ignored("grpc-keepalive-timeout", true),
     Ignored("socket-reuse-port", false),
     Ignored("socket-reuse-address", false),
-    Ignored("enable-grpc-gateway", false),
     Ignored("raft-read-timeout", true),
     Ignored("raft-write-timeout", true),
     Ignored("pre-vote", false),
     Ignored("v2-deprecation", true),
     Ignored("client-cert-file", true),
     Ignored("client-key-file", true),
-    Ignored("peer-client-cert-auth", false),
     Ignored("peer-skip-client-san-verification", false),
     Ignored("self-signed-cert-validity", true),
     Ignored("enable-pprof", false),
@@ -109,6 +107,33 @@ const UNSUPPORTED: &[Unsupported] = &[
 /// Values with which an [`UNSUPPORTED`] flag has no effect.
 const NO_EFFECT: &[&str] = &["", "false", "*"];
 
+/// Flags that restrict access, with the value at which they don't. A config file must not drop them.
+const PROTECTING: &[(&str, &str)] = &[
+    ("client-cert-auth", "false"),
+    ("trusted-ca-file", ""),
+    ("client-crl-file", ""),
+    ("client-cert-allowed-hostname", ""),
+    ("peer-client-cert-auth", "false"),
+    ("peer-trusted-ca-file", ""),
+    ("peer-crl-file", ""),
+    ("peer-cert-allowed-cn", ""),
+    ("peer-cert-allowed-hostname", ""),
+    ("cipher-suites", ""),
+    ("tls-min-version", "TLS1.2"),
+    ("cors", "*"),
+    ("host-whitelist", "*"),
+    ("enable-grpc-gateway", "true"),
+];
+
+/// A flag or an environment variable.
+struct Setting {
+    /// Spelling for messages: `--wal-dir` or `ETCD_WAL_DIR`.
+    shown: String,
+    /// Name of the flag.
+    name: String,
+    value: String,
+}
+
 /// A command line for the common parser.
 pub(crate) struct Prepared {
     /// Arguments, including the name of the binary.
@@ -145,17 +170,24 @@ pub(crate) fn prepare(mut args: Vec<OsString>) -> Result<Prepared> {
         _ => return Ok(Prepared::plain(args)),
     };
     let given = args.split_off(behind);
-    let mut flags = given.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let mut flags: Vec<String> =
+        given.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let file = take_config_file(&mut flags)?;
     let uses_environment = file.is_none();
+    let mut given = settings(&flags);
+    given.extend(environment(std::env::vars_os()));
+    let mut warnings = Vec::new();
     if let Some(path) = file {
         flags = config_file::read(Path::new(&path))?;
+        let replaced = std::mem::replace(&mut given, settings(&flags));
+        warnings = check_replaced(&replaced, &given)?;
     }
     let has_command = flags.first().is_some_and(|first| !first.starts_with('-'));
     if is_etcd && !has_command {
         args.extend(log_defaults(uses_environment).map(OsString::from));
     }
-    let warnings = warnings(&flags);
+    warnings.extend(given.iter().filter_map(warning));
+    let warnings = warnings.into_iter().map(|text| &*text.leak()).collect();
     args.extend(clean(flags)?.into_iter().map(OsString::from));
     Ok(Prepared { uses_environment, warnings, ..Prepared::plain(args) })
 }
@@ -171,14 +203,51 @@ fn log_defaults(uses_environment: bool) -> impl Iterator<Item = String> {
     })
 }
 
-/// Deprecation warnings for these flags.
-fn warnings(flags: &[String]) -> Vec<&'static str> {
-    let names = || flags.iter().filter_map(|flag| Some(split(flag)?.0));
-    DEPRECATED
-        .iter()
-        .filter(|(old, _)| names().any(|name| name == *old))
-        .map(|(_, text)| *text)
-        .collect()
+fn settings(flags: &[String]) -> Vec<Setting> {
+    let settings = flags.iter().enumerate().filter_map(|(at, flag)| {
+        let (name, value) = split(flag)?;
+        let next = flags.get(at + 1).map(String::as_str).filter(|next| !next.starts_with('-'));
+        let value = value.or(next).unwrap_or("true").to_owned();
+        Some(Setting { shown: format!("--{name}"), name: name.to_owned(), value })
+    });
+    settings.collect()
+}
+
+fn environment(
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> impl Iterator<Item = Setting> {
+    variables.filter_map(|(variable, value)| {
+        let (shown, value) = (variable.into_string().ok()?, value.to_string_lossy().into_owned());
+        let name = shown.strip_prefix("ETCD_")?.to_lowercase().replace('_', "-");
+        (!value.is_empty() && name != "config-file").then_some(Setting { shown, name, value })
+    })
+}
+
+/// The warning about a setting without effect. It omits the value, which may be a password.
+fn warning(Setting { shown, name, value }: &Setting) -> Option<String> {
+    if let Some((_, text)) = DEPRECATED.iter().find(|(old, _)| old == name) {
+        return Some((*text).to_owned());
+    }
+    if let Some(Unsupported(_, _, instead)) = UNSUPPORTED.iter().find(|flag| flag.0 == name) {
+        return (!NO_EFFECT.contains(&value.as_str()))
+            .then(|| format!("{shown} has no effect: {instead}"));
+    }
+    IGNORED.iter().any(|flag| flag.0 == name).then(|| format!("{shown} has no effect"))
+}
+
+/// Returns warnings about the settings that a config file replaces; fails if one of them protects.
+fn check_replaced(replaced: &[Setting], file: &[Setting]) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for Setting { shown, name, value } in replaced {
+        if file.iter().any(|kept| kept.name == *name && kept.value == *value) {
+            continue;
+        }
+        if PROTECTING.iter().any(|(flag, open)| flag == name && open != value) {
+            bail!("{shown} would have no effect with --config-file: set it in the file instead");
+        }
+        warnings.push(format!("{shown} has no effect with --config-file"));
+    }
+    Ok(warnings)
 }
 
 /// Removes `--config-file` from the flags and returns its value.
@@ -305,5 +374,32 @@ mod tests {
         let prepared = prepare(args).expect("fine");
         assert!(!prepared.uses_environment);
         assert_eq!(prepared.args, ["trireme", "store", "--name=a"]);
+        assert_eq!(
+            prepared.warnings,
+            ["--name has no effect with --config-file", "--snapshot-count has no effect"]
+        );
+    }
+
+    #[test]
+    fn flags_and_variables_without_effect_cause_a_warning() {
+        let args = ["etcd", "--log-outputs", "file", "--name", "a"].map(OsString::from);
+        assert_eq!(prepare(args.into()).expect("fine").warnings, ["--log-outputs has no effect"]);
+        let variables =
+            ["ETCD_NAME", "ETCD_METRICS", "METRICS"].map(|name| (name.into(), "x".into()));
+        let warnings: Vec<_> =
+            environment(variables.into_iter()).filter_map(|it| warning(&it)).collect();
+        assert_eq!(warnings, ["ETCD_METRICS has no effect"]);
+    }
+
+    #[test]
+    fn a_config_file_does_not_drop_a_flag_that_protects() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let args =
+            ["etcd", "--client-cert-auth", "--config-file", file.path().to_str().expect("text")];
+        let error = prepared(&args).expect_err("refused").to_string();
+        assert!(error.starts_with("--client-cert-auth would have no effect"), "{error}");
+        std::fs::write(&file, "client-transport-security: {client-cert-auth: true}")
+            .expect("written");
+        prepared(&args).expect("the file has it too");
     }
 }

@@ -55,7 +55,11 @@ fn section(flags: &mut Vec<String>, name: &str, prefix: &str, value: &Value) -> 
     };
     for (key, value) in map {
         let Some(key) = key.as_str() else { bail!("{key:?} is not a valid key") };
-        let flag = format!("{prefix}{key}");
+        let flag = match (prefix, key) {
+            ("", "allowed-hostname") => "client-cert-allowed-hostname".to_owned(),
+            ("peer-", "allowed-cn" | "allowed-hostname") => format!("peer-cert-{key}"),
+            _ => format!("{prefix}{key}"),
+        };
         push(flags, &flag, value)?;
     }
     Ok(())
@@ -69,6 +73,7 @@ fn push(flags: &mut Vec<String>, key: &str, value: &Value) -> Result<()> {
         Value::Number(number) => number.to_string(),
         Value::String(text) if text.is_empty() => return Ok(()),
         Value::String(text) => text.clone(),
+        Value::Sequence(items) if items.is_empty() => return Ok(()),
         Value::Sequence(items) => {
             let texts = items.iter().map(|item| match item {
                 Value::String(text) => Ok(text.clone()),
@@ -92,7 +97,7 @@ mod tests {
         let text = "name: m1\nheartbeat-interval: 100\nwatch-progress-notify-interval: 1000\n\
                     log-outputs: [stderr]\nstrict-reconfig-check: false\ndiscovery:\n\
                     client-transport-security:\n  cert-file: c.pem\n  client-cert-auth: true\n\
-                    peer-transport-security:\n  trusted-ca-file: ca.pem\n  auto-tls: false\n";
+                    peer-transport-security:\n  trusted-ca-file: ca.pem\n  auto-tls: false\n  allowed-cn: [a]\n";
         let expected = [
             "--name=m1",
             "--heartbeat-interval=100",
@@ -103,6 +108,7 @@ mod tests {
             "--client-cert-auth=true",
             "--peer-trusted-ca-file=ca.pem",
             "--peer-auto-tls=false",
+            "--peer-cert-allowed-cn=a",
         ];
         assert_eq!(flags(text).expect("flags"), expected);
         assert!(flags("- a").is_err() && flags("client-transport-security: 1").is_err());

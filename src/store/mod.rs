@@ -68,9 +68,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let serving = crate::server::serve_store(clients, &handle, &shutdown).await?;
     let requested = handle.clone();
     stdx::task::spawn("store-ready", async move {
-        while requested.barrier().await.is_err() {
+        let mut failures = stdx::FailureLog::new("first read of the store");
+        while let Err(error) = requested.barrier().await {
+            failures.failed(error);
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        failures.succeeded();
         crate::process_setup::notify_ready();
         match stdx::telemetry::format() {
             Format::Text => crate::terminal::note(format!("{READY} at {urls}")),
