@@ -19,7 +19,8 @@
 //! A *session* is a lease in the store that a master's process renews several times a second and
 //! that ends about one second after the process died. An elector inside such a process binds its
 //! Lease to the session. When the session ends, the surviving masters clear the Lease's holder.
-//! Candidates watch the Lease, so that event starts the next term; no timeout has to pass.
+//! Candidates watch the Lease, so that event starts the next term; no timeout has to pass. A process that is
+//! only slow keeps its Lease: it gets some seconds to bind it to a new session.
 //!
 //! # Example
 //!
@@ -53,10 +54,10 @@ use crate::{Client, Error, Informer, Informers, Selection};
 use k8s_openapi::api::coordination::v1::Lease;
 use lease::Observed;
 use std::{sync::Arc, time::Duration};
-use stdx::{Shutdown, backoff::Backoff};
+use stdx::{FailureLog, Shutdown, backoff::Backoff};
 use tokio::{
     sync::Notify,
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 use tracing::Instrument;
 
@@ -232,6 +233,7 @@ impl Election {
         let retry_period = self.config.retry_period;
         // Short at first, for a server that has just started and a cache that is behind.
         let mut backoff = Backoff::new(retry_period / 200, retry_period);
+        let mut failures = FailureLog::new("lease acquisition");
         loop {
             let current = watch.leases.get(&self.config.namespace, &self.config.name);
             let remaining = current
@@ -240,12 +242,15 @@ impl Election {
             if remaining.is_none() {
                 match self.take(current.as_deref()).await {
                     Ok(held) => {
+                        failures.succeeded();
                         self.await_own_write(watch, &held.identity).await;
                         return held;
                     }
-                    Err(error) => {
-                        tracing::debug!(error = stdx::chain(&error), "lease not acquired");
+                    // Another candidate was faster.
+                    Err(error) if error.is_conflict() || error.is_already_exists() => {
+                        failures.succeeded()
                     }
+                    Err(error) => failures.failed(stdx::chain(&error)),
                 }
             }
             let wait = remaining.unwrap_or_else(|| backoff.next_delay());
@@ -301,6 +306,7 @@ impl Election {
         let Config { renew_deadline, retry_period, .. } = self.config;
         let mut renewed_at = Instant::now();
         let mut pause = retry_period;
+        let mut failures = FailureLog::new("lease renewal");
         loop {
             tokio::time::sleep(jitter(pause)).await;
             let begin = Instant::now();
@@ -308,18 +314,29 @@ impl Election {
             let wanted = lease::renewed(&self.config, &lease);
             match timeout(remaining, self.lease_client.update(&wanted)).await {
                 Ok(Ok(renewed)) => {
+                    failures.succeeded();
                     (lease, renewed_at, pause) = (renewed, begin, retry_period);
                     continue;
                 }
                 Ok(Err(error)) if error.is_conflict() || error.is_not_found() => {
-                    let Some(own) = self.get_own(identity).await else { return };
-                    (lease, pause) = (own, retry_period / 20);
+                    // Only a response shows that the Lease is lost: a slow server is asked again.
+                    let get = self.lease_client.get(&self.config.namespace, &self.config.name);
+                    let current: Result<Result<Lease, Error>, _> =
+                        timeout_at(renewed_at + renew_deadline, get).await;
+                    match current {
+                        Ok(Ok(own)) if lease::holder(&own) == Some(identity) => lease = own,
+                        Ok(Err(error)) if !error.is_not_found() => {
+                            failures.failed(stdx::chain(&error))
+                        }
+                        _ => return,
+                    }
+                    pause = retry_period / 20;
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(identity, error = stdx::chain(&error), "lease not renewed");
+                    failures.failed(stdx::chain(&error));
                     pause = retry_period / 4;
                 }
-                Err(_) => return,
+                Err(_) => return failures.failed("no response before the renew deadline"),
             }
             if renewed_at.elapsed() >= renew_deadline {
                 return;

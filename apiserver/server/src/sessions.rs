@@ -10,12 +10,20 @@
 //! When a member's process is proven dead, because it refuses the connections of all other members, its session is
 //! revoked at once. The key `/trireme/processes/<member>` has the lease id of each process for that.
 //!
+//! A session also expires when its process is only slow. The process then moves its bindings to a new one, which lasts
+//! longer if that keeps happening. It never clears its own Leases, and the others wait up to [`GRACE_PERIOD`] for the new
+//! binding while its port accepts connections.
+//!
 //! Not handled: without a leader of the store, sessions neither expire nor are renewed.
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use stdx::Shutdown;
+use stdx::{FailureLog, Shutdown};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::document;
 use crate::fence;
@@ -25,6 +33,12 @@ use crate::storage::{Compare, Error, Event, Item, Outcome, Shared, Txn, keys};
 
 /// Seconds until a session expires.
 const TTL: i64 = 1;
+/// Seconds until the session of a slow process expires: one that has lost two sessions within [`SLOW_PERIOD`].
+const SLOW_TTL: i64 = 10;
+/// Time after a lost session in which another loss shows a slow process, and after which it tries a short session again.
+const SLOW_PERIOD: Duration = Duration::from_secs(60);
+/// Time for a process that still exists to bind its Lease again.
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Interval of renewals.
 const RENEW_INTERVAL: Duration = Duration::from_millis(300);
 /// Delay before a failed renewal is retried.
@@ -38,15 +52,20 @@ const BINDINGS: &str = "/trireme/sessions/";
 /// Prefix of the processes' lease ids.
 const PROCESSES: &str = "/trireme/processes/";
 
+/// Keys and values of the bindings that this process has written.
+type OwnBindings = Arc<Mutex<BTreeMap<Bytes, Bytes>>>;
+
 /// Sessions of this replica.
 pub(crate) struct Sessions {
     storage: Shared,
     /// Store lease of this process.
     lease: watch::Sender<Option<i64>>,
+    own: OwnBindings,
 }
 
 /// Lease that is bound to a session.
 struct Binding {
+    member: u64,
     namespace: String,
     name: String,
     term: String,
@@ -54,7 +73,7 @@ struct Binding {
 
 impl Sessions {
     pub(crate) fn new(storage: Shared) -> Self {
-        Self { storage, lease: watch::Sender::default() }
+        Self { storage, lease: watch::Sender::default(), own: OwnBindings::default() }
     }
 
     /// Renews the session of this process and handles the end of others.
@@ -64,18 +83,23 @@ impl Sessions {
         if self.storage.member() == 0 {
             return;
         }
-        let task = keep(self.storage.clone(), self.lease.clone(), shutdown.clone());
+        let task =
+            keep(self.storage.clone(), self.lease.clone(), self.own.clone(), shutdown.clone());
         stdx::task::spawn("session", task);
         let storage = self.storage.clone();
-        let bindings =
-            follow(storage.clone(), BINDINGS.into(), Watcher { storage }, shutdown.clone());
+        let bindings = follow(
+            storage.clone(),
+            BINDINGS.into(),
+            Watcher { storage, own: self.own.clone() },
+            shutdown.clone(),
+        );
         stdx::task::spawn("sessions", bindings);
         if let Some(mut down) = self.storage.peer_down() {
             let (storage, shutdown) = (self.storage.clone(), shutdown.clone());
             stdx::task::spawn("dead sessions", async move {
                 while let Some(Ok(member)) = shutdown.guard(down.recv()).await {
                     if let Err(error) = revoke(&storage, member).await {
-                        tracing::debug!(%error, member, "session of a dead process not revoked");
+                        tracing::warn!(%error, member, "session of a dead process not revoked");
                     }
                 }
             });
@@ -98,7 +122,9 @@ impl Sessions {
             return Err(Error::Unavailable(text.to_owned()));
         };
         let key = binding(self.storage.member(), namespace, name);
-        txn.puts.push((key, Bytes::from(term.to_owned()), lease));
+        let term = Bytes::from(term.to_owned());
+        self.own.lock().insert(key.clone(), term.clone());
+        txn.puts.push((key, term, lease));
         Ok(())
     }
 
@@ -113,7 +139,9 @@ impl Sessions {
 
     /// Removes the binding of a released Lease.
     pub(crate) fn unbind(&self, namespace: &str, name: &str, txn: &mut Txn) {
-        txn.deletes.push(binding(self.storage.member(), namespace, name));
+        let key = binding(self.storage.member(), namespace, name);
+        self.own.lock().remove(&key);
+        txn.deletes.push(key);
     }
 }
 
@@ -126,11 +154,27 @@ fn process(member: u64) -> Bytes {
 }
 
 /// Keeps a session; creates a new one when it was lost.
-async fn keep(storage: Shared, current: watch::Sender<Option<i64>>, shutdown: Shutdown) {
-    while !shutdown.is_triggered() {
-        let lost = shutdown.guard(session(&storage, &current)).await;
-        let Some(error) = lost else { break };
-        tracing::debug!(%error, "session lost");
+async fn keep(
+    storage: Shared,
+    current: watch::Sender<Option<i64>>,
+    own: OwnBindings,
+    shutdown: Shutdown,
+) {
+    let mut failures = FailureLog::new("session renewal");
+    let (mut ttl, mut last_loss) = (TTL, None);
+    while let Some(ended) =
+        shutdown.guard(session(&storage, &current, &own, ttl, &mut failures)).await
+    {
+        let Err(error) = ended else {
+            (ttl, last_loss) = (TTL, Some(Instant::now()));
+            continue;
+        };
+        if !matches!(error, Error::Unavailable(_) | Error::Timeout(_))
+            && last_loss.replace(Instant::now()).is_some_and(|last| last.elapsed() < SLOW_PERIOD)
+        {
+            ttl = SLOW_TTL;
+        }
+        failures.failed(error);
         current.send_replace(None);
         if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
             break;
@@ -142,26 +186,29 @@ async fn keep(storage: Shared, current: watch::Sender<Option<i64>>, shutdown: Sh
     }
 }
 
-/// Runs one session until it is lost.
-async fn session(storage: &Shared, current: &watch::Sender<Option<i64>>) -> Error {
-    let lease = match storage.lease(TTL).await {
-        Ok(lease) => lease,
-        Err(error) => return error,
-    };
-    let put = (process(storage.member()), lease.to_string().into(), lease);
-    if let Err(error) = storage.txn(Txn { puts: vec![put], ..Txn::default() }).await {
-        return error;
-    }
+/// Runs one session until it is lost, or until a long one may be replaced by a short one.
+async fn session(
+    storage: &Shared,
+    current: &watch::Sender<Option<i64>>,
+    own: &OwnBindings,
+    ttl: i64,
+    failures: &mut FailureLog,
+) -> Result<(), Error> {
+    let (lease, started) = (storage.lease(ttl).await?, Instant::now());
+    let mut puts = vec![(process(storage.member()), Bytes::from(lease.to_string()), lease)];
+    puts.extend(own.lock().iter().map(|(key, term)| (key.clone(), term.clone(), lease)));
+    storage.txn(Txn { puts, ..Txn::default() }).await?;
     current.send_replace(Some(lease));
-    loop {
+    while ttl == TTL || started.elapsed() < SLOW_PERIOD {
         tokio::time::sleep(RENEW_INTERVAL).await;
         match storage.lease_keep_alive(lease).await {
-            Ok(()) => {}
+            Ok(()) => failures.succeeded(),
             // Without a leader nothing expires, so that the session may still exist afterwards.
-            Err(Error::Unavailable(_) | Error::Timeout(_)) => {}
-            Err(error) => return error,
+            Err(error @ (Error::Unavailable(_) | Error::Timeout(_))) => failures.failed(error),
+            Err(error) => return Err(error),
         }
     }
+    Ok(())
 }
 
 /// Revokes the session of a dead process.
@@ -179,6 +226,7 @@ async fn revoke(storage: &Shared, member: u64) -> Result<(), Error> {
 
 /// Clears Leases whose binding disappears.
 struct Watcher {
+    own: OwnBindings,
     storage: Shared,
 }
 
@@ -187,25 +235,48 @@ impl Follower for Watcher {
 
     fn change(&self, event: Event) {
         let (None, Some((term, _))) = (&event.value, &event.previous) else { return };
+        if self.own.lock().get(&event.key) == Some(term) {
+            return;
+        }
         let text = std::str::from_utf8(&event.key).unwrap_or_default();
-        let mut parts = text.strip_prefix(BINDINGS).unwrap_or_default().splitn(3, '/').skip(1);
+        let mut parts = text.strip_prefix(BINDINGS).unwrap_or_default().splitn(3, '/');
+        let Some(Ok(member)) = parts.next().map(|id| u64::from_str_radix(id, 16)) else { return };
         let (Some(namespace), Some(name)) = (parts.next(), parts.next()) else { return };
         let binding = Binding {
+            member,
             namespace: namespace.to_owned(),
             name: name.to_owned(),
             term: String::from_utf8_lossy(term).into_owned(),
         };
         let storage = self.storage.clone();
         stdx::task::spawn("session end", async move {
+            if is_bound_again(&storage, &binding).await {
+                return;
+            }
+            let mut failures = FailureLog::new(format!("release of lease {}", binding.name));
             for _ in 0..CLEAR_ATTEMPTS {
-                let Err(error) = clear_holder(&storage, &binding).await else { return };
                 // The holder may have been the store's leader, which leaves the store without one for a moment.
-                let Binding { namespace, name, .. } = &binding;
-                tracing::debug!(%error, namespace, name, "holder of an expired session not cleared, retrying");
+                match clear_holder(&storage, &binding).await {
+                    Ok(()) => return failures.succeeded(),
+                    Err(error) => failures.failed(error),
+                }
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         });
     }
+}
+
+/// Waits for a holder that is only slow to bind its Lease to a new session.
+async fn is_bound_again(storage: &Shared, lost: &Binding) -> bool {
+    let (key, deadline) =
+        (binding(lost.member, &lost.namespace, &lost.name), Instant::now() + GRACE_PERIOD);
+    while Instant::now() < deadline && storage.is_listening(lost.member).await {
+        tokio::time::sleep(RETRY_DELAY).await;
+        if let Some(item) = storage.get_local(&key).await.ok().and_then(|got| got.item) {
+            return item.value == lost.term;
+        }
+    }
+    false
 }
 
 /// Clears the holder of a Lease whose session has ended, unless it has another holder.
@@ -240,3 +311,6 @@ async fn clear_holder(storage: &Shared, binding: &Binding) -> Result<(), Error> 
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

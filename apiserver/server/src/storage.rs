@@ -234,6 +234,14 @@ pub trait Storage: Send + Sync + 'static {
     }
     /// Id of this replica's store member; 0 with an external store.
     fn member(&self) -> u64;
+    /// Whether another member's process exists, however slow it is, if the store can tell.
+    async fn is_listening(&self, _member: u64) -> bool {
+        false
+    }
+    /// Describes known damage to the data of this replica's store member.
+    fn damage(&self) -> Option<String> {
+        None
+    }
     /// Members whose process is proven dead, if the store detects that.
     fn peer_down(&self) -> Option<tokio::sync::broadcast::Receiver<u64>> {
         None

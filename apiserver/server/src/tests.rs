@@ -306,6 +306,10 @@ async fn end_session(rig: &Rig) {
         rig.storage.get_local(&bond).await.expect("a store").item.is_some(),
         "the lease is bound"
     );
+    // A process keeps its own Leases, so the session that ends is another member's.
+    let bond = Bytes::from_static(b"/trireme/sessions/2/kube-system/scheduler");
+    let puts = vec![(bond.clone(), "m1_x;3".into(), 0)];
+    rig.storage.txn(Txn { puts, ..Txn::default() }).await.expect("a store");
     let txn = Txn { deletes: vec![bond], ..Txn::default() };
     rig.storage.txn(txn).await.expect("a store");
     let free = |_: u16, lease: &Value| lease["spec"].get("holderIdentity").is_none_or(|h| h == "");

@@ -216,6 +216,14 @@ impl Storage for Embedded {
         self.handle.id()
     }
 
+    async fn is_listening(&self, member: u64) -> bool {
+        self.handle.consensus().is_listening(member).await
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.handle.damage()
+    }
+
     fn peer_down(&self) -> Option<broadcast::Receiver<u64>> {
         Some(self.handle.peer_down())
     }

@@ -284,6 +284,14 @@ impl Storage for Encrypted {
         self.inner.member()
     }
 
+    async fn is_listening(&self, member: u64) -> bool {
+        self.inner.is_listening(member).await
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.inner.damage()
+    }
+
     fn peer_down(&self) -> Option<broadcast::Receiver<u64>> {
         self.inner.peer_down()
     }
