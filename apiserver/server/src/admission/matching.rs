@@ -1,5 +1,7 @@
 //! Matches writes with webhooks and admission policies: resource rules, selectors and match policy.
 
+mod node_health;
+
 use api::selector::Labels;
 use api::status::Status;
 use serde_json::Value;
@@ -81,6 +83,9 @@ impl Matcher {
             return Ok(None);
         }
         let Some(seen) = self.matching_kind(review, object) else { return Ok(None) };
+        if node_health::is_exempt(review, object) {
+            return Ok(None);
+        }
         let labels = |object: Option<&Value>| {
             object.is_some_and(|object| {
                 self.objects.matches_value(object.pointer("/metadata/labels"))

@@ -153,3 +153,36 @@ async fn a_webhook_without_rules_is_never_called() {
     rig.create(MAPS, named("a")).await;
     assert!(remote.requests.lock().is_empty());
 }
+
+#[tokio::test]
+async fn a_broken_webhook_does_not_keep_a_node_from_showing_that_it_is_alive() {
+    let (rig, remote) = (Rig::start().await, remote().await);
+    rig.create("/api/v1/nodes", named("n")).await;
+    let all = json!({"namespaceSelector": null, "rules": [{"apiGroups": ["*"], "apiVersions": ["*"],
+        "operations": ["*"], "resources": ["*/*"]}]});
+    for kind in ["mutating", "validating"] {
+        register(&rig, kind, remote.client_config("/fail"), all.clone()).await;
+    }
+    let node = ("system:node:n", "system:nodes");
+    let controller = ("system:kube-controller-manager", "system:masters");
+    let admin = ("admin", "system:masters");
+    let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+    let created = rig.send(node.0, &[node.1], &format!("POST {leases}"), Some(named("n"))).await;
+    assert_eq!(created.0, 201, "{}", created.1);
+    let (lease, status) = (format!("{leases}/n"), "/api/v1/nodes/n/status");
+    let ready = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+    for ((user, group), path, patch, expected) in [
+        (node, lease.as_str(), json!({"spec": {"holderIdentity": "n"}}), 200),
+        (admin, lease.as_str(), json!({"spec": {"holderIdentity": "x"}}), 500),
+        (node, status, ready, 200),
+        (node, status, json!({"status": {"capacity": {"cpu": "9"}}}), 500),
+        (admin, "/api/v1/nodes/n", json!({"spec": {"taints": null}}), 500),
+        (controller, "/api/v1/nodes/n", json!({"spec": {"taints": null}}), 200),
+        (controller, "/api/v1/nodes/n", json!({"spec": {"unschedulable": true}}), 500),
+    ] {
+        let merge = [("content-type", "application/merge-patch+json")];
+        let what = format!("PATCH {path}");
+        let (code, body) = rig.send_with(user, &[group], &what, Some(patch.clone()), &merge).await;
+        assert_eq!(code, expected, "{user} {patch}: {body}");
+    }
+}
