@@ -22,6 +22,9 @@ pub(crate) struct Args {
     /// CIDR range of Pod IPs. Traffic to Services from other sources is masqueraded.
     #[arg(long, default_value = "10.244.0.0/16")]
     cluster_cidr: Ipv4Net,
+    /// File that keeps the last rules, to create them again after a restart while no API server can be reached.
+    #[arg(long, value_name = "FILE")]
+    state_file: Option<PathBuf>,
     /// Remove all nftables rules of the proxy and exit.
     #[arg(long)]
     cleanup: bool,
@@ -41,7 +44,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let client = Client::from_kubeconfig(&args.kubeconfig)?;
     let shutdown = Shutdown::new();
     let informers = Informers::new(client, shutdown.clone());
-    let config = proxy::Config::new(&name, args.node_ip, args.cluster_cidr);
+    let config = proxy::Config {
+        state_file: args.state_file,
+        ..proxy::Config::new(&name, args.node_ip, args.cluster_cidr)
+    };
     // Host ports come from the node's agent, which runs in another process.
     let host_ports = proxy::HostPorts::default();
     let running = proxy::run(config, informers, host_ports, shutdown.clone());

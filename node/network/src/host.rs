@@ -44,7 +44,7 @@ pub(crate) async fn add_routes(netlink: &Netlink, config: &Config) -> Result<(),
 }
 
 /// Whether the destination of a route is exactly `range`.
-fn is_route_to(route: &RouteMessage, range: Ipv4Net) -> bool {
+pub(crate) fn is_route_to(route: &RouteMessage, range: Ipv4Net) -> bool {
     let network = RouteAttribute::Destination(RouteAddress::Inet(range.network()));
     route.header.destination_prefix_length == range.prefix_len()
         && route.attributes.contains(&network)

@@ -18,6 +18,7 @@ mod link;
 pub mod netns;
 mod pod;
 mod routes;
+mod saved_peers;
 mod state;
 mod tunnel;
 
@@ -92,16 +93,32 @@ impl Network {
         Some(lease.into_address(&self.inner.config))
     }
 
-    /// Adds, replaces and removes routes, so that they match the pod ranges of `peers`. Has to be
-    /// called periodically, because the kernel drops the routes of a link that goes down.
+    /// Adds, replaces and removes routes, so that they match this node's pods and the pod ranges of
+    /// `peers`. Has to be called again after [`Self::link_changes`].
     pub async fn sync_routes(&self, peers: &[Peer]) -> Result<(), Error> {
         let _lock = self.inner.routes.lock().await;
+        let saved = saved_peers::save(&self.inner.config, peers);
         let synced = routes::sync(&self.inner.config, peers).await;
-        let host_routes = host::add_routes(&link::Netlink::open()?, &self.inner.config).await;
-        synced.and(host_routes)
+        synced.and(self.add_local_routes().await).and(saved)
     }
 
-    /// Stream of link and address changes, after which routes may be missing.
+    /// Like [`Self::sync_routes`] with the peers of its last call, also in an earlier process.
+    /// Without any, routes to other nodes stay as they are.
+    pub async fn restore_routes(&self) -> Result<(), Error> {
+        match saved_peers::load(&self.inner.config) {
+            Some(peers) => self.sync_routes(&peers).await,
+            None => self.add_local_routes().await,
+        }
+    }
+
+    async fn add_local_routes(&self) -> Result<(), Error> {
+        let (netlink, config) = (link::Netlink::open()?, &self.inner.config);
+        let leases = self.inner.state.lock().leases();
+        let to_pods = pod::restore_routes(&netlink, config, &leases).await;
+        to_pods.and(host::add_routes(&netlink, config).await)
+    }
+
+    /// Stream of the changes after which routes may be missing.
     pub fn link_changes(&self) -> Result<LinkChanges, Error> {
         link::changes()
     }

@@ -4,11 +4,12 @@ use crate::Error;
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use ipnet::Ipv4Net;
 use netlink_packet_route::{
-    AddressFamily,
+    AddressFamily, RouteNetlinkMessage,
     address::{AddressAttribute, AddressMessage},
     link::{LinkAttribute, LinkMessage},
     route::{RouteMessage, RouteProtocol},
 };
+use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::{Handle, LinkMessageBuilder, LinkUnspec, MulticastGroup, RouteMessageBuilder};
 use std::{
     io,
@@ -132,20 +133,32 @@ impl Netlink {
     }
 }
 
-/// An item for each change of a link or address in the network namespace.
+/// An item for each change of a link or address, and each deletion of a route of this crate.
 pub type LinkChanges = BoxStream<'static, ()>;
 
-/// Subscribes to link and address changes in the network namespace of this thread.
+/// Subscribes to [`LinkChanges`] in the network namespace of this thread.
 pub(crate) fn changes() -> Result<LinkChanges, Error> {
-    let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr];
+    let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
     let opened = rtnetlink::new_multicast_connection(&groups);
     let (connection, handle, messages) = opened.map_err(Error::io("open", "rtnetlink"))?;
     let netlink = Netlink { handle, task: tokio::spawn(connection) };
+    let messages =
+        messages.filter(|(message, _)| std::future::ready(is_relevant(&message.payload)));
     // The connection stays open as long as the stream.
     let changes = futures::stream::unfold((messages, netlink), |(mut messages, netlink)| async {
         messages.next().await.map(|_| ((), (messages, netlink)))
     });
     Ok(changes.boxed())
+}
+
+/// Whether routes may be missing after a notification. Lost notifications count too.
+fn is_relevant(payload: &NetlinkPayload<RouteNetlinkMessage>) -> bool {
+    let NetlinkPayload::InnerMessage(message) = payload else { return true };
+    match message {
+        RouteNetlinkMessage::NewRoute(_) => false,
+        RouteNetlinkMessage::DelRoute(route) => route.header.protocol == ROUTE_PROTOCOL,
+        _ => true,
+    }
 }
 
 impl Drop for Netlink {

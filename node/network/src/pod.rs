@@ -5,7 +5,7 @@
 //! host without a default route.
 
 use crate::{
-    Config, Error,
+    Config, Error, host,
     link::{self, Netlink, ROUTE_PROTOCOL},
     netns,
     state::Lease,
@@ -47,6 +47,37 @@ pub(crate) async fn connect(config: &Config, lease: &Lease, path: &Path) -> Resu
         create_veth(&netlink, config, lease, path).await?;
         configure_pod_end(path, lease.ip).await?;
     }
+    configure_host_end(&netlink, config, lease).await
+}
+
+/// Adds the missing routes to pods. An error for one pod does not affect the others.
+pub(crate) async fn restore_routes(
+    netlink: &Netlink,
+    config: &Config,
+    leases: &[Lease],
+) -> Result<(), Error> {
+    let existing = netlink.own_routes().await?;
+    let mut result = Ok(());
+    for lease in leases {
+        if existing.iter().any(|route| host::is_route_to(route, lease.ip.into())) {
+            continue;
+        }
+        let restored = configure_host_end(netlink, config, lease).await;
+        // A pod has no interface after a reboot, and while it is set up or torn down.
+        let is_gone = matches!(restored, Err(Error::NoLink(_)))
+            || netlink.find(&lease.interface).await?.is_none();
+        if !is_gone {
+            result = result.and(restored);
+        }
+    }
+    result
+}
+
+async fn configure_host_end(
+    netlink: &Netlink,
+    config: &Config,
+    lease: &Lease,
+) -> Result<(), Error> {
     let index = netlink.index(&lease.interface).await?;
     netlink.set_up(index).await?;
     netlink.set_neighbour(index, lease.ip, pod_mac(lease.ip)).await?;

@@ -39,8 +39,6 @@ pub(crate) async fn sync(config: &Config, peers: &[Peer]) -> Result<(), Error> {
             set_direct_route(&netlink, config, *range, *node_ip).await
         };
         if let Err(error) = set {
-            let error_text = stdx::chain(&error);
-            tracing::warn!(%range, %node_ip, error = error_text, "failed to set a route to a node");
             first_error.get_or_insert(error);
         }
     }

@@ -89,6 +89,10 @@ impl State {
         self.file.pods.get(uid).cloned()
     }
 
+    pub(crate) fn leases(&self) -> Vec<Lease> {
+        self.file.pods.values().cloned().collect()
+    }
+
     pub(crate) fn uids(&self) -> Vec<String> {
         self.file.pods.keys().cloned().collect()
     }

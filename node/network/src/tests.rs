@@ -315,6 +315,32 @@ async fn sync_restores_the_routes_of_a_link_that_was_down() {
     lab.remove().await;
 }
 
+#[tokio::test]
+async fn deleted_routes_are_noticed_and_restored_even_after_a_restart() {
+    let Some(lab) = Lab::new(&["flushed", "router", "l"]).await else { return };
+    let network = lab.single_node("flushed").await;
+    let ip = lab.set_up_pod("flushed", &network, "l").await.ip;
+    let pod_cidrs = vec!["10.244.2.0/24".parse().unwrap()];
+    let peers =
+        [Peer { node_name: "other".into(), node_ip: Ipv4Addr::new(192, 168, 79, 2), pod_cidrs }];
+    lab.on("flushed", move || async move { network.sync_routes(&peers).await }).await;
+    let restarted = lab.network("flushed", SINGLE_NODE_IP, "10.244.1.0/24").await;
+    lab.on("flushed", move || async move {
+        let (netlink, mut changes) = (Netlink::open()?, restarted.link_changes()?);
+        for route in netlink.own_routes().await? {
+            netlink.delete_route("as networkd does", route).await?;
+            tokio::time::timeout(stdx::wait::WAIT_TIMEOUT, changes.next()).await.unwrap();
+        }
+        restarted.restore_routes().await?;
+        assert_eq!(netlink.own_routes().await?.len(), 4);
+        Ok(())
+    })
+    .await;
+    let port = lab.listen("l").await;
+    assert_eq!(lab.connect("flushed", (ip, port)).await.unwrap(), SINGLE_NODE_IP.to_string());
+    lab.remove().await;
+}
+
 #[test]
 fn a_pod_range_that_is_too_small_or_contains_the_node_is_rejected() {
     let config = |range: &str| Config {

@@ -6,7 +6,7 @@
 
 use crate::{
     Config, Error,
-    link::{Netlink, set_sysctl_if_supported},
+    link::{Netlink, is_errno, set_sysctl_if_supported},
 };
 use ipnet::Ipv4Net;
 use netlink_packet_route::{link::LinkAttribute, neighbour::NeighbourFlags};
@@ -37,8 +37,12 @@ pub(crate) async fn open(netlink: &Netlink, config: &Config) -> Result<u32, Erro
     // leave through the router.
     set_sysctl_if_supported(&format!("ipv4/conf/{NAME}/rp_filter"), "2")?;
     let tunnel_ip = IpAddr::V4(address(config.pod_cidr));
-    let added = netlink.handle.address().add(index, tunnel_ip, 32).replace().execute().await;
-    added.map_err(Error::netlink(format!("set the address of {NAME}")))?;
+    // Not replaced: the kernel would announce that, and so cause the next sync.
+    if let Err(error) = netlink.handle.address().add(index, tunnel_ip, 32).execute().await
+        && !is_errno(&error, nix::libc::EEXIST)
+    {
+        return Err(Error::netlink(format!("set the address of {NAME}"))(error));
+    }
     netlink.set_up(index).await?;
     Ok(index)
 }

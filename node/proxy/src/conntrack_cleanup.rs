@@ -24,7 +24,7 @@ pub(crate) fn delete_stale_flows(
     changes: &Changes,
     is_new_table: bool,
 ) -> Result<(), Error> {
-    if changes.is_empty() {
+    if changes.is_empty() && !is_new_table {
         return Ok(());
     }
     let mut endpoints = endpoints_of(rules, changes);

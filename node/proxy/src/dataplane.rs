@@ -3,7 +3,7 @@
 use crate::conntrack_cleanup::delete_stale_flows;
 use crate::firewall;
 use crate::layout::{self, BalancingChain, REJECT_CHAIN};
-use crate::nft::{Batch, Element, Netfilter, Value, Verdict};
+use crate::nft::{Batch, Element, Monitor, Netfilter, Value, Verdict};
 use crate::plan::{Owner, Rules};
 use crate::table::{Changes, ElementValue, Key, Table};
 use crate::{Config, Error};
@@ -18,8 +18,10 @@ pub(crate) struct Dataplane {
     chains: HashSet<BalancingChain>,
     /// Whether the kernel's table may differ from `table`. It is then replaced.
     is_outdated: bool,
-    /// Last error while opening the host's firewall, which is logged only once.
-    firewall_error: Option<String>,
+    /// Whether the kernel's table is still that of an earlier process. The audit leaves it alone,
+    /// as it may be newer than `table`.
+    is_inherited: bool,
+    firewall_failures: stdx::FailureLog,
 }
 
 impl Dataplane {
@@ -27,7 +29,45 @@ impl Dataplane {
     pub(crate) fn open(config: Config) -> Result<Self, Error> {
         let netfilter = Netfilter::open()?;
         let (table, chains) = (Table::default(), HashSet::new());
-        Ok(Self { config, netfilter, table, chains, is_outdated: true, firewall_error: None })
+        let firewall_failures = stdx::FailureLog::new("opening of the host's firewall for pods");
+        Ok(Self {
+            config,
+            netfilter,
+            table,
+            chains,
+            is_outdated: true,
+            is_inherited: false,
+            firewall_failures,
+        })
+    }
+
+    /// Takes the saved rules of an earlier process, without a commit.
+    pub(crate) fn inherit(&mut self, rules: &BTreeMap<Owner, Rules>) -> Result<(), Error> {
+        for (owner, rules) in rules {
+            self.table.set(owner, rules, &mut Changes::default());
+        }
+        self.is_inherited = self.netfilter.has_table(&self.config.table)?;
+        Ok(())
+    }
+
+    pub(crate) fn monitor(&self) -> Result<Monitor, Error> {
+        Monitor::open(&self.netfilter, &self.config.table)
+    }
+
+    /// Makes the next commit or audit replace the table, because another program has changed it.
+    pub(crate) fn invalidate(&mut self) {
+        if self.is_trusted() {
+            tracing::warn!(
+                table = self.config.table,
+                "nftables table was changed by another program, creating it again"
+            );
+        }
+        (self.is_outdated, self.is_inherited) = (true, false);
+    }
+
+    /// Whether an audit would keep the table in the kernel.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.is_inherited || !self.is_outdated
     }
 
     /// Replaces the rules of Services and commits the changes.
@@ -54,7 +94,7 @@ impl Dataplane {
         }
         let is_new_table = self.is_outdated;
         let committed = self.netfilter.commit(batch);
-        self.is_outdated = committed.is_err();
+        (self.is_outdated, self.is_inherited) = (committed.is_err(), false);
         committed?;
         if is_new_table {
             self.open_firewall();
@@ -72,13 +112,9 @@ impl Dataplane {
     /// rule set.
     pub(crate) fn audit(&mut self) -> Result<(), Error> {
         if !self.netfilter.has_table(&self.config.table)? {
-            tracing::warn!(
-                table = self.config.table,
-                "nftables table was deleted, creating it again"
-            );
-            self.is_outdated = true;
+            self.invalidate();
         }
-        if self.is_outdated {
+        if !self.is_trusted() {
             return self.apply(&BTreeMap::new());
         }
         // Docker may have been started meanwhile, or other rules loaded.
@@ -89,16 +125,7 @@ impl Dataplane {
     /// Accepts packets of pods in the host's firewall.
     fn open_firewall(&mut self) {
         let opened = firewall::open(&mut self.netfilter, self.config.cluster_cidr);
-        let error = opened.err().map(|error| stdx::chain(&error));
-        if let Some(error) = error.as_ref().filter(|_| self.firewall_error != error) {
-            let pods = self.config.cluster_cidr;
-            tracing::warn!(
-                %pods,
-                error,
-                "failed to open the host's firewall for pods; it may drop their packets"
-            );
-        }
-        self.firewall_error = error;
+        self.firewall_failures.record(&opened);
     }
 
     /// Number of Services and pods with rules.

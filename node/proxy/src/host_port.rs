@@ -45,14 +45,14 @@ impl HostPorts {
         }
     }
 
+    /// Declares that the ports of all pods are set. Until then, those of an earlier process stay.
+    pub fn complete(&self) {
+        self.changes.pods_complete.notify_one();
+    }
+
     /// Rules of a pod's host ports.
     pub(crate) fn rules(&self, uid: &str) -> Rules {
         rules(self.ports.lock().get(uid).map(Vec::as_slice).unwrap_or_default())
-    }
-
-    /// All pods with host ports.
-    pub(crate) fn owners(&self) -> Vec<Owner> {
-        self.ports.lock().keys().cloned().map(Owner::Pod).collect()
     }
 }
 

@@ -13,8 +13,10 @@ mod error;
 mod firewall;
 mod host_port;
 mod layout;
+mod map_as_pairs;
 mod nft;
 mod plan;
+mod saved_rules;
 mod sync;
 mod table;
 
@@ -42,6 +44,8 @@ pub struct Config {
     pub table: String,
     /// Bit of the packet mark that requests masquerading.
     pub masquerade_mark: u32,
+    /// File that keeps the last rules for a start without an API server.
+    pub state_file: Option<std::path::PathBuf>,
 }
 
 impl Config {
@@ -54,6 +58,7 @@ impl Config {
             service_cidr: None,
             table: TABLE.to_owned(),
             masquerade_mark: 1 << 14,
+            state_file: None,
         }
     }
 }

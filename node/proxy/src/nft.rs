@@ -9,12 +9,14 @@ mod chains;
 mod conntrack;
 mod expr;
 mod message;
+mod monitor;
 
 pub(crate) use batch::{Batch, Element, SetSpec, Value};
 pub(crate) use chains::Chain;
 pub(crate) use conntrack::{Flow, Flows};
 pub(crate) use expr::{Expressions, Meta, Register};
 pub(crate) use message::Verdict;
+pub(crate) use monitor::{ForeignChange, Monitor};
 
 use crate::Error;
 use netlink_sys::{Socket, SocketAddr};

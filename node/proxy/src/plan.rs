@@ -14,6 +14,7 @@ use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::{Endpoint, EndpointSlice},
 };
+use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
@@ -28,7 +29,7 @@ const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 const DEFAULT_AFFINITY_SECONDS: i32 = 10_800;
 
 /// Transport protocol, with its IP protocol number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Protocol {
     Tcp = 6,
     Udp = 17,
@@ -48,7 +49,7 @@ impl Protocol {
 }
 
 /// Address and port that clients connect to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Frontend {
     /// The address; unspecified for a node port.
     pub(crate) address: Ipv4Addr,
@@ -57,7 +58,7 @@ pub(crate) struct Frontend {
 }
 
 /// Clients to which an entry applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Clients {
     /// All clients, unless an entry for internal clients exists.
     All,
@@ -66,7 +67,7 @@ pub(crate) enum Clients {
 }
 
 /// Address and port of an endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Backend {
     pub(crate) address: Ipv4Addr,
     pub(crate) port: u16,
@@ -74,7 +75,7 @@ pub(crate) struct Backend {
 
 /// Whether the source address of a connection is replaced by the node's, so that responses return
 /// through this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Masquerade {
     /// Preserves the client's address.
     Never,
@@ -84,7 +85,7 @@ pub(crate) enum Masquerade {
 }
 
 /// A group of endpoints of one Service port.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Group {
     /// Name of the Service port.
     pub(crate) port: String,
@@ -95,7 +96,7 @@ pub(crate) struct Group {
 }
 
 /// Handling of connections to a frontend.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Action {
     /// Sends them to an endpoint of the group.
     Balance(Group, Masquerade),
@@ -106,7 +107,7 @@ pub(crate) enum Action {
 }
 
 /// Object that rules belong to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Owner {
     /// `namespace/name` of a Service.
     Service(Arc<str>),
@@ -115,10 +116,12 @@ pub(crate) enum Owner {
 }
 
 /// Rules of one Service, or of a pod's host ports.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rules {
+    #[serde(with = "crate::map_as_pairs")]
     pub(crate) frontends: BTreeMap<(Clients, Frontend), Action>,
     /// Endpoints of the groups that the frontends use.
+    #[serde(with = "crate::map_as_pairs")]
     pub(crate) groups: BTreeMap<Group, BTreeSet<Backend>>,
     /// Session affinity in seconds.
     pub(crate) affinity: Option<u32>,

@@ -1,7 +1,11 @@
 //! Main loop: tracks changed Services and commits their rules.
+//!
+//! Until an API server has listed the Services, they keep the rules of the last process.
 
 use crate::dataplane::Dataplane;
+use crate::nft::{ForeignChange, Monitor};
 use crate::plan::{self, Owner, Rules};
+use crate::saved_rules::SavedRules;
 use crate::{Config, Error, HostPorts};
 use client::{Change, Informer, Informers, Selection};
 use futures::future::BoxFuture;
@@ -13,8 +17,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::Shutdown;
+use stdx::{FailureLog, Shutdown};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// Label of a slice with the name of its Service.
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
@@ -26,6 +31,8 @@ const BY_SERVICE: &str = "service";
 const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// Interval at which the table in the kernel is checked.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(30);
+/// Time to collect the changes of another program, which come in bursts.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 /// Delay after a failed commit.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -34,6 +41,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct ChangeTracker {
     owners: Mutex<BTreeSet<Owner>>,
     changed: Notify,
+    /// Notified when the host ports of all pods are set.
+    pub(crate) pods_complete: Notify,
 }
 
 impl ChangeTracker {
@@ -46,8 +55,7 @@ impl ChangeTracker {
         std::mem::take(&mut *self.owners.lock())
     }
 
-    /// Adds owners again after a failed commit.
-    fn put_back(&self, owners: BTreeSet<Owner>) {
+    fn extend(&self, owners: BTreeSet<Owner>) {
         self.owners.lock().extend(owners);
         self.changed.notify_one();
     }
@@ -61,6 +69,7 @@ struct Sync {
     node: Informer<Node>,
     host_ports: HostPorts,
     changes: Arc<ChangeTracker>,
+    saved: SavedRules,
 }
 
 /// Runs the service proxy until the shutdown. The table stays, so that Services continue to work.
@@ -81,10 +90,12 @@ async fn sync_until_shutdown(
     host_ports: HostPorts,
     shutdown: Shutdown,
 ) -> Result<(), Error> {
-    let mut dataplane = Dataplane::open(config.clone())?;
+    let dataplane = Dataplane::open(config.clone())?;
+    let monitor = dataplane.monitor()?;
     let fields = format!("metadata.name={}", config.node_name);
     let sync = Sync {
         node: informers.selected(Selection { fields, ..Selection::default() }),
+        saved: SavedRules::load(config.state_file.clone()),
         config,
         services: informers.of::<Service>(),
         slices: informers.of::<EndpointSlice>(),
@@ -93,40 +104,95 @@ async fn sync_until_shutdown(
     };
     sync.slices.index(BY_SERVICE, |slice| service_name_of(slice).into_iter().collect());
     sync.track_changes(&shutdown);
-    let synced = async {
-        sync.services.synced().await;
-        sync.slices.synced().await;
+    let saving = async {
+        sync.saved.write_until(&shutdown).await;
+        Ok(())
     };
-    if shutdown.guard(synced).await.is_none() {
-        return Ok(());
-    }
-    let mut pending: BTreeSet<Owner> =
-        sync.services.list().iter().map(|service| owner_of(service)).collect();
-    pending.extend(sync.host_ports.owners());
-    let mut audit = tokio::time::interval(AUDIT_INTERVAL);
-    audit.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    audit.reset();
-    // The first commit replaces an existing table, even without Services.
-    let mut is_table_pending = true;
-    loop {
-        pending.extend(sync.changes.take());
-        if is_table_pending || !pending.is_empty() {
-            let owners = std::mem::take(&mut pending);
-            let (next, committed) = sync.commit(dataplane, owners, is_table_pending).await?;
-            (dataplane, is_table_pending) = (next, !committed);
-            if !committed {
-                shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await;
-            }
-        }
-        tokio::select! {
-            () = shutdown.triggered() => return Ok(()),
-            () = sync.changes.changed.notified() => tokio::time::sleep(BATCH_DELAY).await,
-            _ = audit.tick() => dataplane = sync.audit(dataplane).await?,
-        }
-    }
+    tokio::try_join!(sync.follow(dataplane, monitor, &shutdown), saving).map(drop)
 }
 
 impl Sync {
+    /// Commits changes and repairs the table until the shutdown.
+    async fn follow(
+        &self,
+        mut dataplane: Dataplane,
+        mut monitor: Monitor,
+        shutdown: &Shutdown,
+    ) -> Result<(), Error> {
+        let inherited = self.saved.all();
+        dataplane.inherit(&inherited)?;
+        let has_saved_rules = !inherited.is_empty();
+        let (mut old_pods, mut old_services): (BTreeSet<Owner>, _) =
+            inherited.into_keys().partition(is_pod);
+        let mut failures = FailureLog::new("update of the rules of services");
+        let (mut is_listed, mut is_table_pending) = (false, false);
+        let mut audit_at = Instant::now();
+        loop {
+            let listed = futures::future::join(self.services.synced(), self.slices.synced());
+            tokio::select! {
+                () = shutdown.triggered() => return Ok(()),
+                () = self.changes.changed.notified() => tokio::time::sleep(BATCH_DELAY).await,
+                () = tokio::time::sleep_until(audit_at) => {}
+                () = self.changes.pods_complete.notified() => {
+                    self.changes.extend(std::mem::take(&mut old_pods));
+                }
+                _ = listed, if !is_listed => {
+                    old_services.extend(self.services.list().iter().map(|one| owner_of(one)));
+                    self.changes.extend(std::mem::take(&mut old_services));
+                    (is_listed, is_table_pending) = (true, true);
+                }
+                change = monitor.next() => {
+                    if change == ForeignChange::OwnTable {
+                        dataplane.invalidate();
+                    }
+                    audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
+                }
+            }
+            let mut rules = self.take_changed(is_listed, has_saved_rules);
+            // The first commit after the list replaces an inherited table, even without changes.
+            let is_changed = self.saved.update(&rules) || is_table_pending;
+            let is_audit_due = audit_at <= Instant::now();
+            if is_audit_due {
+                audit_at = Instant::now() + AUDIT_INTERVAL;
+            } else if !is_changed {
+                continue;
+            }
+            if !dataplane.is_trusted() {
+                // Flows that began without the table are stale, whatever their Service.
+                rules.extend(self.saved.all());
+            }
+            let work = move |dataplane: &mut Dataplane| {
+                if is_changed || !dataplane.is_trusted() {
+                    dataplane.apply(&rules)?;
+                }
+                if is_audit_due { dataplane.audit() } else { Ok(()) }
+            };
+            let result: Result<(), Error>;
+            (dataplane, result) = blocking(dataplane, work).await?;
+            failures.record(&result);
+            if result.is_err() {
+                // The audit replaces the whole table after a failed commit.
+                shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await;
+                audit_at = Instant::now();
+            } else if std::mem::take(&mut is_table_pending) {
+                tracing::info!(
+                    services = dataplane.owner_count(),
+                    "created the rules of all services"
+                );
+            }
+        }
+    }
+
+    /// Rules that may have changed. Before the list these are host ports only, and none if their
+    /// commit would replace an inherited table by one without Services.
+    fn take_changed(&self, is_listed: bool, has_saved_rules: bool) -> BTreeMap<Owner, Rules> {
+        if !is_listed && !has_saved_rules {
+            return BTreeMap::new();
+        }
+        let owners = self.changes.take().into_iter().filter(|owner| is_listed || is_pod(owner));
+        owners.map(|owner| (owner.clone(), self.rules(&owner))).collect()
+    }
+
     /// Tracks changes of Services, slices and this node's zone.
     fn track_changes(&self, shutdown: &Shutdown) {
         let (changes, services) = (self.changes.clone(), self.services.clone());
@@ -154,41 +220,6 @@ impl Sync {
                 changes.add(Owner::Service(name.into()));
             }
         });
-    }
-
-    /// Updates the rules of some Services and pods. Returns whether the commit succeeded.
-    async fn commit(
-        &self,
-        dataplane: Dataplane,
-        owners: BTreeSet<Owner>,
-        is_new_table: bool,
-    ) -> Result<(Dataplane, bool), Error> {
-        let rules: BTreeMap<Owner, Rules> =
-            owners.iter().map(|owner| (owner.clone(), self.rules(owner))).collect();
-        let (dataplane, applied) =
-            blocking(dataplane, move |dataplane| dataplane.apply(&rules)).await?;
-        if let Err(error) = applied {
-            let (services, error) = (owners.len(), stdx::chain(&error));
-            tracing::error!(services, error, "failed to update the rules of services, retrying");
-            self.changes.put_back(owners);
-            return Ok((dataplane, false));
-        }
-        if is_new_table {
-            tracing::info!(services = dataplane.owner_count(), "created the rules of all services");
-        } else {
-            tracing::debug!(services = owners.len(), "updated the rules of services");
-        }
-        Ok((dataplane, true))
-    }
-
-    /// Checks the table in the kernel.
-    async fn audit(&self, dataplane: Dataplane) -> Result<Dataplane, Error> {
-        let (dataplane, audited) = blocking(dataplane, Dataplane::audit).await?;
-        if let Err(error) = audited {
-            let (table, error) = (&self.config.table, stdx::chain(&error));
-            tracing::error!(table, error, "failed to check the nftables table");
-        }
-        Ok(dataplane)
     }
 
     /// Current rules of a Service or pod; empty if it does not exist.
@@ -222,6 +253,10 @@ async fn blocking<T: Send + 'static>(
         (dataplane, result)
     });
     done.await.map_err(|_| Error::Task)
+}
+
+fn is_pod(owner: &Owner) -> bool {
+    matches!(owner, Owner::Pod(_))
 }
 
 fn owner_of(service: &Service) -> Owner {

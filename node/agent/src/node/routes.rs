@@ -1,4 +1,4 @@
-//! Routes to the Pods of other nodes, which follow the Node objects.
+//! Routes to Pods: they follow the Node objects, and come back when another program removes them.
 
 use crate::config::Config;
 use client::Informer;
@@ -24,24 +24,33 @@ pub(crate) async fn run(config: &Config, network: &Network, nodes: &Informer<Nod
     let changed = Arc::new(Notify::new());
     let notify = changed.clone();
     nodes.on_event(move |_| notify.notify_one());
-    nodes.synced().await;
     let links = network.link_changes().unwrap_or_else(|error| {
         tracing::warn!(error = stdx::chain(&error), "links not watched, routes are only audited");
         futures::stream::pending().boxed()
     });
-    let peers = || peers(config, &nodes.list());
-    follow(peers, |peers| async move { network.sync_routes(&peers).await }, &changed, links).await;
+    let peers = || nodes.has_synced().then(|| peers(config, &nodes.list()));
+    let sync = |peers: Option<Vec<Peer>>| async move {
+        match peers {
+            Some(peers) => network.sync_routes(&peers).await,
+            None => network.restore_routes().await,
+        }
+    };
+    tokio::join!(
+        follow(peers, sync, &changed, links),
+        nodes.synced().map(|()| changed.notify_one())
+    );
 }
 
-/// Calls `sync` when the peers change, when links change (the kernel drops the routes of a link
-/// that goes down), and at every audit.
+/// Calls `sync` when the peers change (`None` while they are unknown), when links change (the kernel
+/// drops the routes of a link that goes down) or routes are deleted, and at every audit.
 async fn follow<S: Future<Output = Result<(), network::Error>>>(
-    peers: impl Fn() -> Vec<Peer>,
-    sync: impl Fn(Vec<Peer>) -> S,
+    peers: impl Fn() -> Option<Vec<Peer>>,
+    sync: impl Fn(Option<Vec<Peer>>) -> S,
     changed: &Notify,
     mut links: LinkChanges,
 ) {
-    let mut synced: Option<Vec<Peer>> = None;
+    let mut synced = None;
+    let mut failures = stdx::FailureLog::new("sync of routes to pods");
     let mut audit = tokio::time::interval(AUDIT_INTERVAL);
     audit.reset();
     let mut backoff = Backoff::new(RETRY_DELAY, AUDIT_INTERVAL);
@@ -52,13 +61,12 @@ async fn follow<S: Future<Output = Result<(), network::Error>>>(
             match sync(desired.clone()).await {
                 Ok(()) => {
                     synced = Some(desired);
+                    failures.succeeded();
                     backoff.reset();
                 }
                 Err(error) => {
-                    let (delay, error) = (backoff.next_delay(), stdx::chain(&error));
-                    let retry_seconds = delay.as_secs();
-                    tracing::warn!(error, retry_seconds, "routes to other nodes not set");
-                    retry_at = Some(Instant::now() + delay);
+                    failures.failed(stdx::chain(&error));
+                    retry_at = Some(Instant::now() + backoff.next_delay());
                     synced = None;
                 }
             }
@@ -149,7 +157,7 @@ mod tests {
             assert!(at >= AUDIT_INTERVAL, "{at:?}");
         };
         tokio::select! {
-            () = follow(Vec::new, sync, &changed, links) => {}
+            () = follow(|| None, sync, &changed, links) => {}
             () = seen => {}
         }
     }

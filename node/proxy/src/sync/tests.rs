@@ -110,3 +110,62 @@ fn connections_follow_changes_of_services_and_slices() {
         });
     });
 }
+
+/// Runs a proxy while `scenario` runs. Without a backend for its Service, it gets no list.
+async fn with_proxy(config: &Config, backend: Option<&str>, scenario: impl Future<Output = ()>) {
+    let (services, slices) = (Events::new(Vec::new()), Events::new(Vec::new()));
+    if let Some(backend) = backend {
+        send_event(&services, "ADDED", service(1));
+        send_event(&slices, "ADDED", slice(1, backend));
+        send_event(&services, "BOOKMARK", initial_end());
+        send_event(&slices, "BOOKMARK", initial_end());
+    }
+    let shutdown = Shutdown::new();
+    let client = Client::local(Arc::new(FakeApiServer { services, slices }), "proxy-test");
+    let informers = Informers::new(client, shutdown.clone());
+    let proxy =
+        tokio::spawn(run(config.clone(), informers, HostPorts::default(), shutdown.clone()));
+    scenario.await;
+    shutdown.trigger();
+    proxy.await.unwrap().unwrap();
+}
+
+fn nft(command: &str) {
+    assert!(std::process::Command::new("nft").arg(command).status().unwrap().success());
+}
+
+#[test]
+fn removed_rules_come_back_also_after_a_restart_without_an_api_server() {
+    in_namespace(|| {
+        node_addresses();
+        let dir = tempfile::tempdir().unwrap();
+        let config =
+            Config { state_file: Some(dir.path().join("rules")), ..crate::tests::config() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(with_proxy(&config, Some("10.244.0.1"), wait_for_backend(Some("one"))));
+        nft("flush ruleset");
+        runtime.block_on(with_proxy(&config, None, async {
+            wait_for_backend(Some("one")).await;
+            // The table itself stays, so only a notification shows this.
+            nft("flush table ip trireme-proxy");
+            wait_for_backend(Some("one")).await;
+        }));
+        runtime.block_on(with_proxy(&config, Some("10.244.0.2"), wait_for_backend(Some("two"))));
+    });
+}
+
+#[test]
+fn the_proxys_own_commits_are_no_foreign_changes() {
+    in_namespace(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            use crate::tests::{BOTH, apply, node, rules, web_service};
+            let mut dataplane = node();
+            let mut monitor = dataplane.monitor().unwrap();
+            apply(&mut dataplane, "default/web", rules(web_service(), &BOTH));
+            apply(&mut dataplane, "default/web", Rules::default());
+            nft("add table ip other");
+            assert_eq!(monitor.next().await, ForeignChange::Elsewhere);
+        });
+    });
+}
