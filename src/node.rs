@@ -87,8 +87,9 @@ pub(crate) struct Args {
     #[arg(long, default_value = "upstream")]
     profile: String,
     /// Seconds without a successful Lease renewal after which the node stops Pods of StatefulSets and Pods with a
-    /// ReadWriteOncePod claim, so that replacements can start safely; 0 disables this [default: 10 with --profile
-    /// fast, else 300].
+    /// ReadWriteOncePod claim, unless their volumes tie them to the node, so that replacements can start safely; 0
+    /// never stops a Pod [default: 10 with --profile fast; else 300, and only for Pods with the annotation
+    /// trireme.dev/self-fencing=true].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=client::self_fencing::MAX_TIMEOUT.as_secs()))]
     self_fencing_seconds: Option<u64>,
     /// Directory of static Pod manifests [default: `manifests` in --root-dir].
@@ -173,6 +174,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                     .to_string_lossy()
                     .into(),
             };
+            close_to_other_users(&args.root_dir)?;
             let settings = certificate_settings(&args, &name);
             let certificates = Certificates::new(settings.clone());
             tokio::select! {
@@ -213,6 +215,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         let _ = task.await;
     }
     Ok(())
+}
+
+/// Creates or closes the node's root directory, which has the volumes and logs of Pods.
+fn close_to_other_users(root: &Path) -> Result<()> {
+    stdx::file::create_private_dir(root).with_context(|| format!("--root-dir {}", root.display()))
 }
 
 /// Paths of the node's certificates.
@@ -303,6 +310,10 @@ impl agent::HostPorts for Ports {
         });
         self.0.set(uid, ports.collect());
     }
+
+    fn complete(&self) {
+        self.0.complete();
+    }
 }
 
 /// Starts the service proxy.
@@ -316,6 +327,7 @@ fn proxy(
         // A range that overlaps the node's network, such as the default one, must not cut it off.
         service_cidr: Some(args.service_cluster_ip_range)
             .filter(|range| !range.contains(&args.address())),
+        state_file: Some(args.root_dir.join("proxy-rules.json")),
         ..proxy::Config::new(name, args.address(), args.cluster_cidr)
     };
     let shutdown = shutdown.clone();
@@ -368,6 +380,7 @@ fn fleet(
         let home = dir.host(&host.name);
         let client = Client::from_kubeconfig(home.join("kubelet.conf"))?;
         let root = home.join("data");
+        close_to_other_users(&root)?;
         let runtime = runtime_config(&host.name, &root, &dir.run_dir(), &dir.cgroup());
         let runtime: Arc<dyn runtime::Runtime> = runtime::open("simulated", runtime)?;
         let mut config = agent::Config::new(&host.name, host.addr(), &root);

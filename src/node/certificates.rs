@@ -112,24 +112,29 @@ impl Certificates {
     /// Obtains the certificates that the node can't start without; retries while the masters are unreachable.
     pub(crate) async fn prepare(&self) -> Result<()> {
         let mut backoff = RETRY_BACKOFF;
-        loop {
-            let error = match self.obtain_missing().await {
-                Ok(()) => return Ok(()),
-                Err(error) => error,
-            };
+        let mut failures = stdx::FailureLog::new("certificate request");
+        while let Err(error) = self.obtain_missing().await {
             if error.downcast_ref::<Rejected>().is_some() || !is_retryable(&error) {
                 return Err(error);
             }
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "requesting a certificate failed, retrying"
-            );
+            failures.failed(format!("{error:#}"));
+            // Static Pods must not wait for a master. `keep` replaces the expired certificates.
+            if is_outage(&error) && self.has_kubeconfigs() {
+                return self.prepare_serving();
+            }
             backoff.sleep().await;
         }
+        failures.succeeded();
+        self.prepare_serving()
+    }
+
+    fn has_kubeconfigs(&self) -> bool {
+        let Settings { kubeconfig, proxy_kubeconfig, .. } = &self.settings;
+        kubeconfig.exists() && proxy_kubeconfig.as_deref().is_none_or(Path::exists)
     }
 
     async fn obtain_missing(&self) -> Result<()> {
-        let Settings { cert_dir, kubeconfig, proxy_kubeconfig, .. } = &self.settings;
+        let Settings { kubeconfig, proxy_kubeconfig, .. } = &self.settings;
         if self.state_of(kubeconfig)? == State::Missing {
             self.renew_client().await.context("client certificate of this node")?;
         }
@@ -138,6 +143,11 @@ impl Certificates {
         {
             self.renew_proxy(path).await.context("client certificate of the service proxy")?;
         }
+        Ok(())
+    }
+
+    fn prepare_serving(&self) -> Result<()> {
+        let Settings { cert_dir, kubeconfig, .. } = &self.settings;
         let (cert, key, ca) = self.serving_files();
         if !ca.exists() {
             write_public(&ca, &KubeconfigContent::read(kubeconfig)?.ca_pem)?;
@@ -156,16 +166,21 @@ impl Certificates {
     /// Renews certificates until shutdown.
     pub(crate) async fn keep(self, shutdown: Shutdown) -> Result<()> {
         let mut backoff = RETRY_BACKOFF;
+        let mut failures = stdx::FailureLog::new("certificate renewal");
+        let mut info_failures = cluster_info::failure_log();
         loop {
-            let Some(renewed) = shutdown.guard(self.renew()).await else { return Ok(()) };
+            let Some(renewed) = shutdown.guard(self.renew(&mut info_failures)).await else {
+                return Ok(());
+            };
             let wait = match renewed {
                 Ok(next) => {
                     backoff.reset();
+                    failures.succeeded();
                     let left = Duration::try_from(next.duration_since(Timestamp::now()));
                     left.unwrap_or_default().clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL)
                 }
                 Err(error) => {
-                    tracing::warn!(error = format!("{error:#}"), "certificate renewal failed");
+                    failures.failed(format!("{error:#}"));
                     backoff.next_delay()
                 }
             };
@@ -176,9 +191,9 @@ impl Certificates {
     }
 
     /// Renews all due certificates; returns the time of the next check.
-    async fn renew(&self) -> Result<Timestamp> {
+    async fn renew(&self, info_failures: &mut stdx::FailureLog) -> Result<Timestamp> {
         if self.settings.bootstrap_kubeconfig.is_some() {
-            cluster_info::refresh(&self.settings).await;
+            cluster_info::refresh(&self.settings, info_failures).await;
         }
         let mut next = Timestamp::now() + CHECK_INTERVAL;
         match self.state_of(&self.settings.kubeconfig)? {
@@ -209,7 +224,7 @@ impl Certificates {
     /// Renews all certificates, due or not, after an update of the certificate authorities.
     pub(crate) async fn renew_all(&self) -> Result<()> {
         if self.settings.bootstrap_kubeconfig.is_some() {
-            cluster_info::refresh(&self.settings).await;
+            cluster_info::refresh(&self.settings, &mut cluster_info::failure_log()).await;
         }
         self.renew_client().await.context("client certificate of this node")?;
         self.renew_serving().await.context("serving certificate of this node")?;
@@ -394,6 +409,12 @@ pub(crate) fn has_serving_certificate(cert_dir: &Path) -> bool {
 fn is_refusal(error: &anyhow::Error) -> bool {
     let api_error = error.downcast_ref::<client::Error>();
     error.is::<Rejected>() || api_error.is_some_and(client::Error::is_forbidden)
+}
+
+/// Whether no master could be reached, or none with a majority.
+fn is_outage(error: &anyhow::Error) -> bool {
+    let api_error = error.chain().find_map(|cause| cause.downcast_ref::<client::Error>());
+    api_error.is_some_and(|error| matches!(error.code(), 0 | 500..))
 }
 
 /// Whether a retry may succeed: the masters are unreachable, or the request is not approved yet.

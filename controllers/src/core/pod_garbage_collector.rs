@@ -9,7 +9,7 @@ use crate::{
     error::{Context, Error},
     node::{
         self,
-        self_fencing::{self, LEASE_NAMESPACE, Leases},
+        self_fencing::{Instance, LEASE_NAMESPACE, Leases},
         taints::{self, OUT_OF_SERVICE},
     },
     parallel, pods,
@@ -136,8 +136,8 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
         let mut deleted = plan(&all, &nodes, &missing, ctx.config.terminated_pod_threshold);
         deleted.retain(|(pod, reason)| {
             *reason != Reason::NoNode
-                || leases.is_fenced_if_deleted(pods::node(pod), Instant::now())
-                || !self_fencing::is_single_instance(&ctx, pod)
+                || Instance::of(&ctx, pod)
+                    .is_none_or(|pod| leases.is_fenced_if_deleted(pod, Instant::now()))
         });
         parallel::all(deleted.iter().map(|(pod, reason)| delete(&ctx, pod, reason))).await;
     }

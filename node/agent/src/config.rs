@@ -35,8 +35,8 @@ impl Profile {
         }
     }
 
-    /// Time without a renewal of the Lease after which the node has stopped Pods that must not run
-    /// twice.
+    /// Time without a renewal of the Lease after which the node has stopped Pods with
+    /// self-fencing.
     pub fn self_fencing(self) -> Duration {
         match self {
             Self::Fast => Duration::from_secs(10),
@@ -162,7 +162,8 @@ pub struct Config {
     /// The node's `resolv.conf`, for Pods with `dnsPolicy: Default`.
     pub resolv_conf: PathBuf,
     pub profile: Profile,
-    /// Overrides [`Profile::self_fencing`]; zero disables self-fencing.
+    /// Overrides [`Profile::self_fencing`], and requests self-fencing for all Pods that must not run
+    /// twice; zero disables it even for Pods that request it.
     pub self_fencing: Option<Duration>,
     /// Labels of the Node besides the well-known ones.
     pub labels: BTreeMap<String, String>,
@@ -215,14 +216,19 @@ impl Config {
         }
     }
 
-    /// Time without a renewal of the Lease after which the node has stopped Pods that must not run
-    /// twice; `None` without self-fencing.
+    /// Time without a renewal of the Lease after which the node has stopped Pods with
+    /// self-fencing; `None` if it is disabled.
     pub(crate) fn self_fencing(&self) -> Option<Duration> {
         let length = self.self_fencing.unwrap_or(self.profile.self_fencing());
         (!length.is_zero()).then_some(length)
     }
 
-    /// Maximum grace period of such Pods, which ends when the Lease expires.
+    /// Whether Pods that must not run twice have self-fencing without requesting it.
+    pub(crate) fn fences_by_default(&self) -> bool {
+        self.self_fencing.map_or(self.profile == Profile::Fast, |length| !length.is_zero())
+    }
+
+    /// Maximum grace period of Pods with self-fencing, which ends when the Lease expires.
     pub(crate) fn stop_before_expiry(&self) -> Duration {
         self.self_fencing().unwrap_or_default() / 5
     }

@@ -26,6 +26,8 @@ pub(crate) struct Ctx {
     pub(crate) runtime: Arc<dyn Runtime>,
     /// Read once, because that starts a process. Its name is the scheme of container ids in statuses.
     pub(crate) runtime_version: runtime::Version,
+    /// Range of the Pods' addresses; `None` on a node that was never registered.
+    pub(crate) pod_cidr: Option<ipnet::Ipv4Net>,
     /// The pod network. Without one, Pods get addresses from `ip_allocator` that nothing routes to.
     pub(crate) network: Option<Network>,
     pub(crate) host_ports: Option<Arc<dyn HostPorts>>,

@@ -78,7 +78,7 @@ async fn measure_images(ctx: &Ctx, known: &mut Vec<String>) {
             ctx.usage.disk.set_images(usage);
             *known = ids;
         }
-        Err(error) => tracing::debug!(error = stdx::chain(&error), "images not measured"),
+        Err(error) => tracing::warn!(error = stdx::chain(&error), "images not measured"),
     }
 }
 

@@ -8,7 +8,7 @@
 //! * A sync follows a *plan*: the next steps, as a pure function of the Pod, of the *runtime Pod*
 //!   (its sandboxes and containers at the runtime), and of the worker's state.
 //!
-//! The agent has no state on disk that it needs after a restart. It finds sandboxes and containers
+//! The agent keeps no Pods on disk. After a restart it finds sandboxes and containers
 //! in the runtime by their labels and takes them over without restarting anything, so killing it
 //! affects no Pod.
 //!

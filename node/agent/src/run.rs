@@ -1,4 +1,5 @@
-//! Starts the components of an agent.
+//! Starts the components of an agent: the local ones, which need no master, and the others once the
+//! node is registered. Until the API server has listed the node's Pods, only static ones are touched.
 
 use crate::config::Config;
 use crate::ctx::Ctx;
@@ -15,6 +16,7 @@ use crate::pod::admission::NodeCapacity;
 use crate::pod::host_port::HostPorts;
 use crate::pod::manager::PodManager;
 use crate::pod::workers::PodWorkers;
+use crate::pod::{lease_expiry, single_instance};
 use crate::server::Server;
 use crate::server::access::Access;
 use crate::static_pods::StaticPods;
@@ -32,17 +34,18 @@ use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod};
 use network::Network;
 use runtime::Runtime;
 use std::net::IpAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use stdx::Shutdown;
 use tokio::net::TcpListener;
 
 /// Source component of events.
 const COMPONENT: &str = "kubelet";
+/// Time after which the local components start although the node is not registered.
+const REGISTRATION_WAIT: Duration = Duration::from_secs(1);
 
 /// Other components of the same process that the agent works with.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Links {
     /// Informers that can read all nodes, which the node's own identity cannot. Without them, the
     /// agent sets no routes to the Pods of other nodes.
@@ -59,7 +62,13 @@ pub fn run(
     runtime: Arc<dyn Runtime>,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<()>> {
-    Box::pin(run_components(config, client, links, runtime, shutdown))
+    Box::pin(async move {
+        let components = Box::pin(run_components(config, client, links, runtime, shutdown.clone()));
+        match shutdown.guard(components).await {
+            Some(result) if !shutdown.is_triggered() => result,
+            _ => Ok(()),
+        }
+    })
 }
 
 async fn run_components(
@@ -71,23 +80,86 @@ async fn run_components(
 ) -> Result<()> {
     let server = bind_server(&config).await?;
     let started_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    for dir in [&config.data_dir, &config.log_dir] {
-        std::fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
-    }
     // Other users of the machine must not read the data of Pods.
-    let mode = std::fs::Permissions::from_mode(0o750);
-    std::fs::set_permissions(&config.data_dir, mode)
-        .map_err(Error::io("set mode of", &config.data_dir))?;
+    for dir in [&config.data_dir, &config.log_dir] {
+        stdx::file::create_private_dir(dir).map_err(Error::io("create", dir))?;
+    }
     let version = runtime.version().await?;
-    let registration = registration::register(&config, &client, &version, &shutdown);
-    let pod_cidr = match Box::pin(registration).await {
-        Err(_) if shutdown.is_triggered() => return Ok(()),
-        pod_cidr => pod_cidr?,
+    let start = |pod_cidr: Option<Ipv4Net>| {
+        let (config, client, links) = (config.clone(), client.clone(), links.clone());
+        let (runtime, shutdown) = ((runtime.clone(), version.clone()), shutdown.child());
+        Box::pin(async move {
+            let peers = links.peers.clone();
+            let ctx = context(config, client, links, runtime, pod_cidr, &shutdown).await?;
+            Local::start(ctx, peers).await
+        })
     };
-    let node = client.find::<Node>("", &config.name).await.ok().flatten();
-    let peers = links.peers.clone();
-    let ctx = context(config, client, links, (runtime, version), pod_cidr, &shutdown);
-    let ctx = Box::pin(ctx).await?;
+    let mut registration = Box::pin(registration::register(&config, &client, &version, &shutdown));
+    let early =
+        tokio::time::timeout(REGISTRATION_WAIT, &mut registration).await.ok().transpose()?;
+    let (mut local, mut running) =
+        start(early.or_else(|| registration::last_pod_cidr(&config))).await?;
+    let pod_cidr = match early {
+        Some(pod_cidr) => pod_cidr,
+        None => tokio::select! {
+            pod_cidr = registration => pod_cidr?,
+            () = &mut running => return Ok(()),
+        },
+    };
+    registration::save_pod_cidr(&config, pod_cidr);
+    if local.ctx.pod_cidr != Some(pod_cidr) {
+        // Like a restart of the agent: the new workers take over the static Pods.
+        local.ctx.shutdown.trigger();
+        drop(running);
+        (local, running) = start(Some(pod_cidr)).await?;
+    }
+    tokio::join!(running, Box::pin(run_registered(&local, server, pod_cidr, started_at)));
+    Ok(())
+}
+
+/// The components that need no master.
+#[derive(Clone)]
+struct Local {
+    ctx: Arc<Ctx>,
+    workers: Arc<PodWorkers>,
+    static_pods: Arc<StaticPods>,
+}
+
+impl Local {
+    /// Creates the components, and the future that runs them.
+    async fn start(
+        ctx: Arc<Ctx>,
+        peers: Option<Informers>,
+    ) -> Result<(Self, BoxFuture<'static, ()>)> {
+        let capacity =
+            NodeCapacity { max_pods: ctx.config.max_pods, allocatable: ctx.allocatable.clone() };
+        let manager = PodManager::new(capacity, orphaned_pods::list(&*ctx.runtime).await?);
+        let workers = PodWorkers::new(ctx.clone(), manager);
+        let static_pods = Arc::new(StaticPods::new(ctx.clone(), workers.clone()));
+        let local = Self { ctx, workers, static_pods };
+        let Self { ctx, workers, static_pods } = local.clone();
+        let running = async move {
+            tokio::join!(
+                workers.watch_runtime(),
+                static_pods.run(),
+                lease_expiry::run_hooks(&ctx, &workers.manager),
+                follow_routes(&ctx, peers.as_ref()),
+                import_images(&ctx),
+            );
+        };
+        Ok((local, Box::pin(running)))
+    }
+}
+
+/// Runs the components that need a registered node.
+async fn run_registered(
+    local: &Local,
+    server: BoundServer,
+    pod_cidr: Ipv4Net,
+    started_at: Duration,
+) {
+    let Local { ctx, workers, .. } = local;
+    let node = ctx.client.find::<Node>("", &ctx.config.name).await.ok().flatten();
     let reporter = StatusReporter {
         capacity: object::capacity(&ctx.config, machine::resources(&ctx.config.data_dir)),
         system_info: machine::system_info(&ctx.config.version, &ctx.runtime_version),
@@ -102,29 +174,19 @@ async fn run_components(
         data_dir: ctx.config.data_dir.clone(),
         started_at: started_at.as_secs_f64(),
     };
-    let informers = Informers::new(ctx.client.clone(), shutdown.child());
+    let informers = Informers::new(ctx.client.clone(), ctx.shutdown.child());
     let fields = format!("spec.nodeName={}", ctx.config.name);
     let pods = informers.selected::<Pod>(Selection { fields, ..Selection::default() });
     let fields = format!("metadata.name={}", ctx.config.name);
     let own_node = informers.selected(Selection { fields, ..Selection::default() });
-    let capacity =
-        NodeCapacity { max_pods: ctx.config.max_pods, allocatable: ctx.allocatable.clone() };
-    let manager = PodManager::new(capacity, orphaned_pods::list(&*ctx.runtime).await?);
-    let workers = PodWorkers::new(ctx.clone(), manager);
-    let components = async {
-        tokio::join!(
-            ctx.lease.run(&ctx.config, &ctx.client, &*ctx.runtime),
-            reporter.run(&own_node),
-            workers.watch_runtime(),
-            run_pods(&ctx, &workers, &pods),
-            follow_routes(&ctx, peers.as_ref()),
-            serve(server, node_view, &ctx, &workers),
-            manage_images(&ctx),
-            register_drivers(&ctx, &workers.manager),
-        );
-    };
-    shutdown.guard(Box::pin(components)).await;
-    Ok(())
+    tokio::join!(
+        ctx.lease.run(&ctx.config, &ctx.client, &*ctx.runtime),
+        reporter.run(&own_node),
+        run_pods(local, &pods),
+        serve(server, node_view, ctx, workers),
+        collect_images(ctx),
+        register_drivers(ctx, &workers.manager),
+    );
 }
 
 async fn context(
@@ -132,7 +194,7 @@ async fn context(
     client: Client,
     links: Links,
     (runtime, runtime_version): (Arc<dyn Runtime>, runtime::Version),
-    pod_cidr: Ipv4Net,
+    pod_cidr: Option<Ipv4Net>,
     shutdown: &Shutdown,
 ) -> Result<Arc<Ctx>> {
     let capacity = object::capacity(&config, machine::resources(&config.data_dir));
@@ -153,7 +215,8 @@ async fn context(
     Ok(Arc::new(Ctx {
         network: open_network(&config, pod_cidr).await?,
         runtime_version,
-        ip_allocator: IpAllocator::new(pod_cidr),
+        ip_allocator: IpAllocator::new(pod_cidr.unwrap_or_default()),
+        pod_cidr,
         services: informers.of(),
         images: Arc::new(images),
         lease: NodeLease::new(&*runtime),
@@ -201,8 +264,8 @@ async fn serve(server: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<Pod
     crate::server::serve(bound, server, ctx.shutdown.clone()).await;
 }
 
-async fn open_network(config: &Config, pod_cidr: Ipv4Net) -> Result<Option<Network>> {
-    let Some(settings) = &config.network else { return Ok(None) };
+async fn open_network(config: &Config, pod_cidr: Option<Ipv4Net>) -> Result<Option<Network>> {
+    let (Some(settings), Some(pod_cidr)) = (&config.network, pod_cidr) else { return Ok(None) };
     let IpAddr::V4(node_ip) = config.node_ip else {
         return Err(Error::Config("the pod network needs a node with an IPv4 address".into()));
     };
@@ -219,30 +282,40 @@ async fn open_network(config: &Config, pod_cidr: Ipv4Net) -> Result<Option<Netwo
 }
 
 /// Starts workers for all Pods, removes what an earlier agent has left of others, then follows
-/// static Pods and local ephemeral storage.
-async fn run_pods(ctx: &Arc<Ctx>, workers: &Arc<PodWorkers>, pods: &Informer<Pod>) {
+/// mirror Pods and local ephemeral storage.
+async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<Pod>) {
     // The sandboxes of a Pod that is not listed yet would look orphaned.
-    pods.synced().await;
+    tokio::join!(pods.synced(), static_pods.loaded());
     workers.follow(pods);
-    let manager = &workers.manager;
-    ctx.lease.set_unfenced(manager.take_unfenced());
-    let mut static_pods = StaticPods::new(ctx.clone(), workers.clone(), pods.clone());
-    if let Some(dir) = &ctx.config.manifests {
-        static_pods.load(dir);
+    if let Some(ports) = &ctx.host_ports {
+        ports.complete();
     }
-    orphaned_pods::remove(ctx.clone(), manager.take_unclaimed(), manager.uids()).await;
-    tracing::info!(node = ctx.config.name, pods = pods.len(), "agent started");
+    let manager = &workers.manager;
+    let after_orphans = async {
+        orphaned_pods::remove(ctx.clone(), manager.take_unclaimed(), manager.uids()).await;
+        tracing::info!(node = ctx.config.name, pods = pods.len(), "agent started");
+        tokio::join!(
+            eviction::run(ctx, manager),
+            csi::unmount_orphans(ctx, manager),
+            csi::expansion::run(ctx, manager)
+        );
+    };
     tokio::join!(
-        static_pods.run(),
-        eviction::run(ctx, manager),
-        csi::unmount_orphans(ctx, manager),
-        csi::expansion::run(ctx, manager)
+        single_instance::take_over(ctx, manager),
+        static_pods.run_mirrors(pods),
+        after_orphans
     );
 }
 
-async fn manage_images(ctx: &Ctx) {
+async fn import_images(ctx: &Ctx) {
     if ctx.config.create_files {
-        tokio::join!(archive_import::run(ctx), garbage_collection::run(ctx));
+        archive_import::run(ctx).await;
+    }
+}
+
+async fn collect_images(ctx: &Ctx) {
+    if ctx.config.create_files {
+        garbage_collection::run(ctx).await;
     }
 }
 

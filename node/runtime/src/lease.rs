@@ -87,7 +87,7 @@ pub fn now() -> i64 {
 }
 
 /// Remaining time until `at`; zero if it has passed.
-pub(crate) fn until(at: i64) -> Duration {
+pub fn until(at: i64) -> Duration {
     Duration::from_nanos(u64::try_from(at.saturating_sub(now())).unwrap_or(0))
 }
 

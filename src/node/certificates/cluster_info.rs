@@ -17,10 +17,18 @@ const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
 pub(crate) const BOOTSTRAP_USER: &str = "tls-bootstrap-token-user";
 
 /// Updates the node's files from the ConfigMap. Clusters without it are left alone.
-pub(super) async fn refresh(settings: &Settings) {
-    if let Err(error) = try_refresh(settings).await {
-        tracing::debug!(error = format!("{error:#}"), "reading cluster-info failed");
+pub(super) async fn refresh(settings: &Settings, failures: &mut stdx::FailureLog) {
+    let is_absent = |error: &client::Error| matches!(error.code(), 401 | 403 | 404);
+    match try_refresh(settings).await {
+        Err(error) if !error.downcast_ref().is_some_and(is_absent) => {
+            failures.failed(format!("{error:#}"));
+        }
+        _ => failures.succeeded(),
     }
+}
+
+pub(super) fn failure_log() -> stdx::FailureLog {
+    stdx::FailureLog::new("update of the list of masters")
 }
 
 async fn try_refresh(settings: &Settings) -> Result<()> {

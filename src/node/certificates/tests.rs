@@ -42,7 +42,7 @@ async fn a_master_signs_the_certificates_of_its_node() {
     let certificates = Certificates::new(settings.clone());
     certificates.prepare().await.expect("certificates");
     assert_eq!(certificates.state_of_serving().expect("a state"), State::Missing, "temporary");
-    certificates.renew().await.expect("certificates");
+    certificates.renew(&mut cluster_info::failure_log()).await.expect("certificates");
     let config = kubeconfig::load(&settings.kubeconfig).expect("a kubeconfig");
     let (client, _) = config.tls.identity_pem().expect("readable").expect("an identity");
     let client = Certificate::from_pem(&client).expect("a certificate");

@@ -40,6 +40,7 @@ impl Database {
         let field = |name: &str, path: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}});
         let more = json!({
             "env": [field("POD_UID", "metadata.uid"), field("NODE", "spec.nodeName")],
+            "lifecycle": {"preStop": {"exec": {"command": ["touch", "/shared/pre-stop"]}}},
             "volumeMounts": [{"name": "shared", "mountPath": "/shared"}],
         });
         let volume =
@@ -183,6 +184,76 @@ async fn instance_stopped_without_masters_restarts_with_reason_node_lease_expire
     let last =
         container_status(&pod, "c").pointer("/lastState/terminated").context("its last state")?;
     assert_eq!(last["reason"], "NodeLeaseExpired", "{last}");
+    assert!(database.log.with_file_name("pre-stop").exists(), "the hook has run");
+    database.ns.until_event(POD, "NodeLeaseExpired", "Self-fencing").await;
     database.until_writes(&uid).await;
     cluster.stop().await
+}
+
+mod slow {
+    use super::*;
+    use std::os::fd::AsRawFd;
+
+    /// Runs the Pod `local-0` of a StatefulSet with a local volume, as the web server of the Service `local`.
+    async fn start_on_local_volume(ns: &Namespace) -> Result<Value> {
+        let mounts = json!({"volumeMounts": [{"name": "data", "mountPath": "/data"}]});
+        let server = with(shell("echo served > /data/index.html; exec httpd -f -h /data"), mounts);
+        let claim = json!({"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Mi"}}}});
+        let labels = json!({"app": "local"});
+        let service = json!({"selector": labels, "ports": [{"port": 80}]});
+        ns.post("v1/services", json!({"metadata": {"name": "local"}, "spec": service})).await?;
+        let set = json!({"selector": {"matchLabels": labels}, "volumeClaimTemplates": [claim],
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": [server]}}});
+        ns.post("apps/v1/statefulsets", json!({"metadata": {"name": "local"}, "spec": set}))
+            .await?;
+        let pod = ns.until_ready("local-0").await;
+        let request = || ns.exec("local-0", "wget -q -O- http://local");
+        until("the Service responds", || async { request().await.is_ok() }).await;
+        Ok(pod)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn local_database_services_and_static_pods_outlive_masters_agent_and_firewall()
+    -> Result<()> {
+        let mut cluster = Cluster::start(Options { nodes: 1, ..Options::default() }).await?;
+        let fenced = Database::start(&cluster).await?;
+        let before = start_on_local_volume(&fenced.ns).await?;
+        let netns = std::fs::File::open(format!("/proc/{}/ns/net", cluster.pid("node-1").await?))?;
+        let netns = format!("/proc/{}/fd/{}", std::process::id(), netns.as_raw_fd());
+        assert_ne!(std::fs::read_link(&netns)?, std::fs::read_link("/proc/self/ns/net")?);
+        for master in cluster.masters() {
+            cluster.host("kill", &master).await?;
+        }
+        let file = |name: &str| fenced.log.with_file_name(name);
+        until("the other Pod is fenced", || async { file("pre-stop").exists() }).await;
+        cluster.host("kill", "node-1").await?;
+        let script = "while :; do timeout 2 wget -q -O- http://local && touch /shared/reached; sleep 0.1; done";
+        let mounts = json!({"volumeMounts": [{"name": "shared", "mountPath": "/shared"}]});
+        let client = json!({"metadata": {"name": "client", "namespace": before["metadata"]["namespace"]},
+            "spec": {"containers": [with(shell(script), mounts)],
+                "volumes": [{"name": "shared", "hostPath": {"path": fenced.log.parent()}}]}});
+        std::fs::write(cluster.dir().join("node-1/data/manifests/client"), client.to_string())?;
+        cluster.host("start", "node-1").await?;
+        let reached = || {
+            until("the static Pod reaches the Service", || async {
+                std::fs::remove_file(file("reached")).is_ok()
+            })
+        };
+        reached().await;
+        let flush = "nft flush ruleset && ip route flush proto 84";
+        let args = [&format!("--net={netns}"), "sh", "-c", flush];
+        assert!(std::process::Command::new("nsenter").args(args).status()?.success());
+        // The first two responses may be older than the flush.
+        for _ in 0..3 {
+            reached().await;
+        }
+        for master in cluster.masters() {
+            cluster.host("start", &master).await?;
+        }
+        fenced.ns.until_ready("client-node-1").await;
+        let after = fenced.ns.until_ready("local-0").await;
+        assert_eq!(container_status(&after, "c")["state"], container_status(&before, "c")["state"]);
+        cluster.stop().await
+    }
 }

@@ -19,7 +19,7 @@ mod zones;
 
 use super::{
     await_cached, name, ready,
-    self_fencing::{self, LEASE_NAMESPACE, Leases},
+    self_fencing::{Instance, LEASE_NAMESPACE, Leases},
     taints,
 };
 use crate::{
@@ -168,10 +168,10 @@ impl Monitor {
             let mut all = ctx.cache::<Pod>().by_index(pods::BY_NODE, name(node));
             all.retain(|pod| pods::is_terminating(pod));
             let (single, ordinary): (Vec<_>, Vec<_>) =
-                all.into_iter().partition(|pod| self_fencing::is_single_instance(ctx, pod));
+                all.into_iter().partition(|pod| Instance::of(ctx, pod).is_some());
             let is_overdue = |pod: &Arc<Pod>| after.is_some_and(|after| overdue(ctx, pod) >= after);
             ended.extend(ordinary.into_iter().filter(is_overdue));
-            if !single.is_empty() && self.leases.has_fenced_itself(name(node), Instant::now()) {
+            if single.iter().any(|pod| self.is_fenced(ctx, pod)) {
                 fenced.push((name(node), single));
             }
         }
@@ -183,11 +183,13 @@ impl Monitor {
         for ((node, single), lease) in fenced.into_iter().zip(leases) {
             let Ok(lease) = lease else { continue };
             self.leases.observe(node, lease.as_ref(), Instant::now());
-            if self.leases.has_fenced_itself(node, Instant::now()) {
-                ended.extend(single);
-            }
+            ended.extend(single.into_iter().filter(|pod| self.is_fenced(ctx, pod)));
         }
         parallel::all(ended.iter().map(|pod| force_delete(ctx, pod))).await;
+    }
+
+    fn is_fenced(&self, ctx: &Ctx, pod: &Pod) -> bool {
+        Instance::of(ctx, pod).is_some_and(|pod| self.leases.is_fenced(pod, Instant::now()))
     }
 
     /// Unresponsive nodes whose conditions or Pods don't show it yet.

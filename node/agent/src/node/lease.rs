@@ -1,12 +1,14 @@
 //! The node's heartbeat: a Lease in `kube-node-lease`, renewed as long as the agent runs.
 //!
-//! Pods that must not run twice end with the Lease ([`client::self_fencing`]). A renewal is valid
+//! Pods with self-fencing end with the Lease ([`client::self_fencing`]). A renewal is valid
 //! from the moment it was sent; the control plane counts from the moment it sees it, which is
 //! later. The runtime gets the resulting term and stops the containers when it expires, even if
 //! this agent has ended ([`runtime::lease`]).
 
+use super::fenced_pods::FencedPods;
 use crate::config::Config;
-use client::{Client, Patch, self_fencing};
+use client::self_fencing::Promise;
+use client::{Client, Patch};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Node;
@@ -17,8 +19,9 @@ use runtime::lease::{self, Term};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use stdx::FailureLog;
+use tokio::sync::{Notify, watch};
+use tokio::time::MissedTickBehavior;
 
 const NAMESPACE: &str = "kube-node-lease";
 /// Length of a term without a promise of self-fencing: the control plane never replaces the node's
@@ -30,20 +33,47 @@ const MIN_RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct NodeLease {
     /// The current term, as the runtime has it.
     term: watch::Sender<Option<Term>>,
-    /// Ids of running containers that must not run twice, but do not end with the Lease, because an
-    /// agent without self-fencing has started them. `None` until the node's Pods are known.
-    unfenced: Mutex<Option<Vec<String>>>,
+    pub(crate) pods: Mutex<FencedPods>,
+    /// Version of the last promise that this agent has stored.
+    stored_version: watch::Sender<Option<u64>>,
+    /// Requests a renewal before the interval is over.
+    is_awaited: Notify,
 }
 
 impl NodeLease {
     /// Continues the term of an earlier agent.
     pub(crate) fn new(runtime: &dyn Runtime) -> Self {
-        Self { term: watch::Sender::new(runtime.lease()), unfenced: Mutex::default() }
+        Self {
+            term: watch::Sender::new(runtime.lease()),
+            pods: Mutex::default(),
+            stored_version: watch::Sender::new(None),
+            is_awaited: Notify::new(),
+        }
     }
 
-    /// Sets the unfenced containers, once the node's Pods are known.
-    pub(crate) fn set_unfenced(&self, containers: Vec<String>) {
-        *self.unfenced.lock() = Some(containers);
+    /// Replaces the promise of an earlier agent, now that all of its Pods are decided.
+    pub(crate) fn complete(&self) {
+        self.pods.lock().is_complete = true;
+        self.is_awaited.notify_one();
+    }
+
+    pub(crate) fn terms(&self) -> watch::Receiver<Option<Term>> {
+        self.term.subscribe()
+    }
+
+    /// Waits until the Lease has this version of the promise, or a later one.
+    pub(crate) async fn promised(&self, version: u64) {
+        let mut stored = self.stored_version.subscribe();
+        if *stored.borrow() < Some(version) {
+            self.is_awaited.notify_one();
+        }
+        // Fails only without a sender, which is in `self`.
+        let _ = stored.wait_for(|stored| *stored >= Some(version)).await;
+    }
+
+    /// Waits for the next successful renewal.
+    pub(crate) async fn next_renewal(&self) {
+        let _ = self.stored_version.subscribe().changed().await;
     }
 
     /// Waits until the node holds its Lease.
@@ -63,48 +93,77 @@ impl NodeLease {
         let interval = config.profile.heartbeat_interval();
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // An API server that does not respond must leave time to try another one.
-        let timeout = interval.max(MIN_RENEWAL_TIMEOUT);
-        let mut last_renewal = Instant::now();
+        let mut failures = FailureLog::new(format!("lease renewal of node {}", config.name));
         loop {
-            ticks.tick().await;
-            let annotations = self.annotations(config, runtime).await;
-            let sent_at = lease::now();
-            let renewal = tokio::time::timeout(timeout, renew(config, client, annotations)).await;
-            let error = match renewal {
-                Ok(Ok(stored)) => {
-                    last_renewal = Instant::now();
-                    self.renewed(config, runtime, &stored, sent_at).await;
-                    continue;
-                }
-                Ok(Err(error)) => stdx::chain(&error),
-                Err(_) => "timeout".into(),
-            };
-            let since_seconds = last_renewal.elapsed().as_secs();
-            tracing::debug!(node = config.name, error, since_seconds, "node lease not renewed");
+            tokio::select! {
+                _ = ticks.tick() => {}
+                () = self.is_awaited.notified() => {}
+            }
+            match self.renew_once(config, client, runtime).await {
+                Ok(()) => failures.succeeded(),
+                Err(error) => failures.failed(error),
+            }
         }
     }
 
-    /// Annotations for the next renewal; `None`, while the node's Pods are unknown, keeps those of
-    /// an earlier agent.
-    async fn annotations(&self, config: &Config, runtime: &dyn Runtime) -> Option<Value> {
-        let mut unfenced = self.unfenced.lock().clone()?;
-        for id in std::mem::take(&mut unfenced) {
-            let found = runtime.inspect_container(&id).await;
-            if found.is_ok_and(|found| found.state == runtime::ContainerState::Running) {
-                unfenced.push(id);
-            }
+    async fn renew_once(
+        &self,
+        config: &Config,
+        client: &Client,
+        runtime: &dyn Runtime,
+    ) -> Result<(), String> {
+        let (version, mut promise) = {
+            let pods = self.pods.lock();
+            if pods.is_complete { (Some(pods.version), pods.promise(config)) } else { (None, None) }
+        };
+        let (sent_at, now) = (lease::now(), MicroTime(Timestamp::now()));
+        if let Some(timeout) = promise.as_ref().map(|promise| promise.timeout)
+            && self.limit_term(runtime, sent_at, timeout).await.is_err()
+        {
+            // The shims would not keep it. `renewed` reports why the term can't be written.
+            promise = None;
         }
-        let promise = config.self_fencing().filter(|_| unfenced.is_empty());
-        *self.unfenced.lock() = Some(unfenced);
-        Some(
-            json!({self_fencing::TIMEOUT_ANNOTATION: promise.map(|length| length.as_secs().to_string())}),
-        )
+        // While the node's Pods are unknown, the annotations of an earlier agent stay.
+        let annotations = version.map(|_| Promise::annotations(promise.as_ref(), &now));
+        // An API server that does not respond must leave time to try another one.
+        let timeout = config.profile.heartbeat_interval().max(MIN_RENEWAL_TIMEOUT);
+        let renewal = tokio::time::timeout(timeout, renew(config, client, now, annotations)).await;
+        let stored = renewal.map_err(|_| "timeout")?.map_err(|error| stdx::chain(&error))?;
+        let extended = self.renewed(config, runtime, &stored, sent_at).await;
+        self.stored_version.send_replace(version);
+        extended.map_err(|error| format!("passing it on to the runtime: {}", stdx::chain(&error)))
+    }
+
+    /// Shortens the term before a promise is sent: it binds the node even if the response is lost.
+    async fn limit_term(
+        &self,
+        runtime: &dyn Runtime,
+        sent_at: i64,
+        timeout: Duration,
+    ) -> runtime::Result<()> {
+        let last = *self.term.borrow();
+        let limited = Term::renewed(last, sent_at, timeout, sent_at);
+        if last.is_some_and(|last| last.expires > limited.expires) {
+            self.set_term(runtime, limited).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_term(&self, runtime: &dyn Runtime, term: Term) -> runtime::Result<()> {
+        runtime.set_lease(term).await?;
+        self.term.send_replace(Some(term));
+        Ok(())
     }
 
     /// Extends the term after a renewal that was sent at `sent_at`.
-    async fn renewed(&self, config: &Config, runtime: &dyn Runtime, stored: &Lease, sent_at: i64) {
-        let length = self_fencing::timeout(stored).unwrap_or(UNLIMITED);
+    async fn renewed(
+        &self,
+        config: &Config,
+        runtime: &dyn Runtime,
+        stored: &Lease,
+        sent_at: i64,
+    ) -> runtime::Result<()> {
+        let length = Promise::of(stored).map_or(UNLIMITED, |promise| promise.timeout);
         let last = *self.term.borrow();
         let term = Term::renewed(last, sent_at, length, lease::now());
         let node = config.name.as_str();
@@ -114,13 +173,7 @@ impl NodeLease {
             let expired_seconds = expired_seconds.unwrap_or_default().as_secs();
             tracing::warn!(node, expired_seconds, "node lease renewed after it had expired");
         }
-        match runtime.set_lease(term).await {
-            Ok(()) => drop(self.term.send_replace(Some(term))),
-            Err(error) => {
-                let error = stdx::chain(&error);
-                tracing::error!(node, error, "renewed node lease not passed on to the runtime");
-            }
-        }
+        self.set_term(runtime, term).await
     }
 }
 
@@ -128,9 +181,9 @@ impl NodeLease {
 async fn renew(
     config: &Config,
     client: &Client,
+    now: MicroTime,
     annotations: Option<Value>,
 ) -> Result<Lease, client::Error> {
-    let now = MicroTime(Timestamp::now());
     let mut patch = json!({"spec": {"renewTime": now, "holderIdentity": config.name}});
     if let Some(annotations) = &annotations {
         patch["metadata"] = json!({"annotations": annotations});

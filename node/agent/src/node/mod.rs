@@ -1,6 +1,7 @@
 //! The Node object: registration, status reports, the heartbeat Lease, and routes to other nodes.
 
 pub(crate) mod conditions;
+pub(crate) mod fenced_pods;
 pub(crate) mod lease;
 pub(crate) mod machine;
 pub(crate) mod object;

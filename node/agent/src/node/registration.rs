@@ -19,6 +19,23 @@ use tokio::sync::Notify;
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// File in the data directory with the pod CIDR of the last registration.
+const POD_CIDR_FILE: &str = "pod-cidr";
+
+/// Pod CIDR of the last registration, for a start without masters.
+pub(crate) fn last_pod_cidr(config: &Config) -> Option<Ipv4Net> {
+    std::fs::read_to_string(config.data_dir.join(POD_CIDR_FILE)).ok()?.parse().ok()
+}
+
+/// Stores the value of [`last_pod_cidr`]. A full disk must not keep the agent from starting.
+pub(crate) fn save_pod_cidr(config: &Config, pod_cidr: Ipv4Net) {
+    let path = config.data_dir.join(POD_CIDR_FILE);
+    if last_pod_cidr(config) != Some(pod_cidr)
+        && let Err(error) = stdx::file::replace(&path, pod_cidr.to_string().as_bytes(), 0o600)
+    {
+        tracing::warn!(%error, path = %path.display(), "pod CIDR not saved");
+    }
+}
 
 /// Registers the node and waits until it has a pod CIDR, which the pod network needs.
 pub(crate) async fn register(
@@ -71,14 +88,14 @@ async fn register_with_retry(
     pod_cidr: Option<Ipv4Net>,
 ) -> Result<Node> {
     let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+    let mut failures = stdx::FailureLog::new(format!("registration of node {}", config.name));
     loop {
-        match create_or_update(config, client, runtime, pod_cidr).await {
+        let registered = create_or_update(config, client, runtime, pod_cidr).await;
+        failures.record(&registered);
+        match registered {
             Ok(node) => return Ok(node),
             Err(Error::Api(error)) if error.is_invalid() => return Err(Error::Api(error)),
-            Err(error) => {
-                tracing::info!(node = config.name, error = error.text(), "node not registered yet");
-                backoff.sleep().await;
-            }
+            Err(_) => backoff.sleep().await,
         }
     }
 }
@@ -97,7 +114,19 @@ async fn create_or_update(
             return Ok(node);
         }
         let patch = Patch::Strategic(json!({"metadata": {"labels": labels}}));
-        return Ok(client.patch("", &config.name, patch).await?);
+        return match client.patch("", &config.name, patch).await {
+            // A webhook must not keep a known node from renewing its Lease.
+            Err(error) if matches!(error.code(), 400 | 403 | 422 | 500) => {
+                let error = stdx::chain(&error);
+                tracing::warn!(
+                    node = config.name,
+                    error,
+                    "node labels not updated until the next start"
+                );
+                Ok(node)
+            }
+            patched => Ok(patched?),
+        };
     }
     let capacity = object::capacity(config, machine::resources(&config.data_dir));
     let system_info = machine::system_info(&config.version, runtime);

@@ -40,6 +40,8 @@ impl StatusReporter {
         nodes.on_event(move |_| notify.notify_one());
         let mut last_report: Option<(NodeStatus, Instant)> = None;
         let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+        let operation = format!("status update of node {}", self.ctx.config.name);
+        let mut failures = stdx::FailureLog::new(operation);
         loop {
             let node = nodes.get("", &self.ctx.config.name);
             if node.is_none() && last_report.is_some() && self.register_again().await {
@@ -59,9 +61,10 @@ impl StatusReporter {
                         || without_timestamps(last) != without_timestamps(&status)
                 });
             if is_due {
-                if let Err(error) = self.write(&status).await {
-                    let (node, error) = (self.ctx.config.name.as_str(), error.text());
-                    tracing::debug!(node, error, "node status not written");
+                let written = self.write(&status).await;
+                failures.record(&written);
+                if written.is_err() {
+                    self.write_conditions(&status, stored).await;
                     backoff.sleep().await;
                     continue;
                 }
@@ -103,6 +106,16 @@ impl StatusReporter {
             conditions: Some(conditions),
             volumes_in_use: ctx.csi.volumes_in_use.names(&ctx.config),
             ..object::status(&ctx.config, &self.capacity, &self.system_info, &images)
+        }
+    }
+
+    /// Corrects the conditions alone, which no webhook or policy can reject.
+    async fn write_conditions(&self, status: &NodeStatus, stored: Option<&Vec<NodeCondition>>) {
+        let conditions = status.conditions.as_deref().unwrap_or_default();
+        if stored.is_some_and(|stored| !has_same_statuses(stored, conditions)) {
+            let patch = Patch::Strategic(json!({"status": {"conditions": conditions}}));
+            // The failure of the whole status is logged, and both are retried.
+            let _ = self.ctx.client.patch_status::<Node>("", &self.ctx.config.name, patch).await;
         }
     }
 

@@ -21,23 +21,25 @@ pub(super) async fn delete(client: &Client, handle: &PodHandle) {
     let id = &handle.id;
     let options = DeleteOptions { uid: Some(id.uid.clone()), ..DeleteOptions::now() };
     let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+    let mut failures = stdx::FailureLog::new(format!("deletion of pod {id}"));
     while !handle.is_deleted() {
         let error = match client.delete::<Pod>(&id.namespace, &id.name, &options).await {
-            Ok(()) => return,
+            Ok(()) => break,
             Err(error) => error,
         };
         // The uid is a precondition: a conflict may mean that another Pod has the name now.
         let is_gone = error.is_not_found()
             || error.is_conflict() && matches!(find(client, id).await, Ok(None));
         if is_gone {
-            return;
+            break;
         }
-        tracing::debug!(pod = %id, error = stdx::chain(&error), "pod object not deleted");
+        failures.failed(stdx::chain(&error));
         tokio::select! {
             () = backoff.sleep() => {}
             () = handle.woken() => {}
         }
     }
+    failures.succeeded();
 }
 
 #[cfg(test)]

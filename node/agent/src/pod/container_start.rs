@@ -21,6 +21,8 @@ use std::time::Duration;
 
 /// Longest run of a postStart hook.
 const POST_START_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Time after which a static Pod starts without the variables of Services, as upstream's do at once.
+const STATIC_SERVICES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A container to create and start.
 pub(super) struct ContainerStart<'a> {
@@ -128,7 +130,11 @@ impl ContainerStart<'_> {
             let found = ctx.objects.secret(self.handle, &name).await?;
             sources.secrets.insert(name, found);
         }
-        ctx.services.synced().await;
+        if super::spec::is_static(self.pod) {
+            let _ = tokio::time::timeout(STATIC_SERVICES_TIMEOUT, ctx.services.synced()).await;
+        } else {
+            ctx.services.synced().await;
+        }
         let namespace = self.handle.id.namespace.as_str();
         let mut services = ctx.services.list_ns(namespace);
         if namespace != "default" {

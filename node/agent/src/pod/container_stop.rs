@@ -40,6 +40,7 @@ impl ContainerStop {
             StopReason::StartupProbeFailed => format!("Container {name} failed startup probe"),
             StopReason::ImageChanged => format!("Container {name} definition changed"),
             StopReason::PostStartHookFailed => return "FailedPostStartHook".into(),
+            StopReason::NodeLeaseExpires => format!("Stopping container {name}: self-fencing"),
             StopReason::Resized => return format!("Container {name} resize requires restart"),
         };
         if self.restarts { format!("{note}, will be restarted") } else { note }
@@ -52,8 +53,9 @@ impl ContainerStop {
         let left = self.deadline.saturating_duration_since(Instant::now());
         let mut grace = if ran_hook { left.max(MIN_GRACE_AFTER_HOOK) } else { left };
         let (runtime, id) = (&self.ctx.runtime, &self.target.id);
+        let mut failures = stdx::FailureLog::new(format!("stop of container {container}"));
         while let Err(error) = runtime.stop_container(id, None, grace).await {
-            tracing::warn!(container, error = stdx::chain(&error), "container not stopped");
+            failures.failed(stdx::chain(&error));
             tokio::time::sleep(RETRY_INTERVAL).await;
             if self.ctx.shutdown.is_triggered() {
                 return;
@@ -61,6 +63,7 @@ impl ContainerStop {
             // It has got its stop signal: what is left is to kill it.
             grace = Duration::ZERO;
         }
+        failures.succeeded();
         self.handle.send(TaskResult::ContainerStopped { container_id: self.target.id });
     }
 

@@ -35,6 +35,10 @@ pub(crate) enum TaskResult {
     ContainerStopped {
         container_id: String,
     },
+    /// A container is being stopped because the node's Lease expires.
+    Fenced {
+        container_id: String,
+    },
     /// Pull of a container's image; the error is the message for the status.
     ImagePull {
         container: String,

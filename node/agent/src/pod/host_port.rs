@@ -21,6 +21,9 @@ pub struct HostPort {
 pub trait HostPorts: Send + Sync + 'static {
     /// Replaces the host ports of a Pod by its uid.
     fn set(&self, uid: &str, ports: Vec<HostPort>);
+
+    /// Declares that the ports of all Pods are set, so that others of an earlier agent can go.
+    fn complete(&self) {}
 }
 
 /// The host ports of a Pod with these addresses; none on the node's own network.

@@ -6,7 +6,6 @@ use super::resize;
 use super::runtime_pod::RuntimePod;
 use super::spec;
 use super::worker_state::ResizePending;
-use client::self_fencing;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
@@ -25,8 +24,6 @@ struct State {
     /// Sandboxes and containers that an earlier agent has started, by uid of their Pod, until the
     /// Pod takes them over.
     unclaimed: HashMap<String, RuntimePod>,
-    /// See [`PodManager::take_unfenced`].
-    unfenced: Vec<String>,
 }
 
 /// A Pod that has no worker yet.
@@ -51,10 +48,6 @@ impl PodManager {
             return None;
         }
         let runtime_pod = state.unclaimed.remove(&uid).unwrap_or_default();
-        if self_fencing::is_of_stateful_set(&pod) {
-            let unfenced = runtime_pod.running().filter(|one| one.config.lease.is_none());
-            state.unfenced.extend(unfenced.map(|one| one.id.clone()));
-        }
         // A Pod that has a sandbox was admitted before.
         let is_candidate = runtime_pod.sandbox.is_none()
             && !has_ended(&pod)
@@ -63,6 +56,7 @@ impl PodManager {
             .then(|| admission::check(&pod, &allocated(&state, None), &self.capacity))
             .flatten();
         let handle = PodHandle::new(pod);
+        handle.set_runtime_pod(Arc::new(runtime_pod.clone()));
         state.pods.insert(uid, handle.clone());
         Some(NewPod { handle, runtime_pod, rejection })
     }
@@ -135,10 +129,9 @@ impl PodManager {
         std::mem::take(&mut self.state.lock().unclaimed)
     }
 
-    /// Removes and returns the ids of containers that must not run twice in the cluster, but do not
-    /// end with the node's Lease, because an agent without self-fencing has started them.
-    pub(crate) fn take_unfenced(&self) -> Vec<String> {
-        std::mem::take(&mut self.state.lock().unfenced)
+    /// Sandboxes and containers that no Pod has taken over yet.
+    pub(crate) fn unclaimed(&self) -> HashMap<String, RuntimePod> {
+        self.state.lock().unclaimed.clone()
     }
 }
 

@@ -24,6 +24,9 @@ pub(super) async fn attach(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<NetworkAt
         return Ok(NetworkAttachment { ips: vec![ctx.config.node_ip], netns: None });
     }
     let Some(network) = &ctx.network else {
+        if ctx.pod_cidr.is_none() {
+            return Err(Error::Pod("the node has no pod CIDR before it is registered".into()));
+        }
         let ip = ctx.ip_allocator.allocate(&id.uid);
         let ip = ip.ok_or_else(|| Error::Pod("no address is left for the pod".into()))?;
         return Ok(NetworkAttachment { ips: vec![IpAddr::V4(ip)], netns: None });

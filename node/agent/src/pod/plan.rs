@@ -51,6 +51,7 @@ pub(crate) enum StopReason {
     PostStartHookFailed,
     /// The resize policy of a changed resource is `RestartContainer`.
     Resized,
+    NodeLeaseExpires,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,10 @@
 //! Sandboxes and containers that the runtime has for one Pod.
 
 use runtime::{Container, ContainerState, Runtime, Sandbox};
+use std::time::Duration;
+
+/// Grace period for sandboxes without a label for it.
+const DEFAULT_GRACE_SECONDS: u64 = 30;
 
 /// Exit code that is reported for a container whose own one is unknown.
 pub(crate) const UNKNOWN_EXIT_CODE: i32 = 137;
@@ -52,6 +56,20 @@ impl RuntimePod {
         self.containers.iter().filter(|container| is_running(container))
     }
 
+    /// Stops the containers of a Pod whose spec is unknown, with the grace period of its sandbox.
+    pub(crate) async fn stop_containers(&self, runtime: &dyn Runtime) -> runtime::Result<()> {
+        let grace =
+            self.sandboxes().find_map(|one| one.config.labels.get(crate::labels::POD_GRACE));
+        let grace = grace.and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_GRACE_SECONDS);
+        let stops = self
+            .running()
+            .map(|one| runtime.stop_container(&one.id, None, Duration::from_secs(grace)));
+        for stopped in futures::future::join_all(stops).await {
+            stopped?;
+        }
+        Ok(())
+    }
+
     /// Updates the state of all containers that have not exited. Containers that the runtime does
     /// not know are removed.
     pub(crate) async fn refresh(&mut self, runtime: &dyn Runtime) {
@@ -86,4 +104,9 @@ pub(crate) fn exit_code(container: &Container) -> Option<i32> {
         ContainerState::Unknown => Some(UNKNOWN_EXIT_CODE),
         ContainerState::Created | ContainerState::Running => None,
     }
+}
+
+/// Whether a container was stopped because the node could not renew its Lease.
+pub(crate) fn was_fenced(container: &Container) -> bool {
+    matches!(&container.state, ContainerState::Exited(exit) if exit.lease_lost)
 }

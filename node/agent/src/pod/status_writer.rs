@@ -131,6 +131,11 @@ impl StatusWriter {
         }
     }
 
+    /// Drops the status that is not written yet.
+    pub(crate) fn stop(&self) {
+        self.state.send_modify(|state| state.phase = Phase::Stopped);
+    }
+
     /// Waits until the newest status is written, or the API object is gone.
     pub(crate) async fn flushed(&self) {
         let mut state = self.state.subscribe();
@@ -141,6 +146,7 @@ impl StatusWriter {
     async fn run(self: Arc<Self>) {
         let mut state = self.state.subscribe();
         let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
+        let mut failures = stdx::FailureLog::new(format!("status update of pod {}", self.id));
         loop {
             let _ = tokio::time::timeout(BATCH_DELAY, state.wait_for(State::is_urgent)).await;
             let (mut next, mut mirror_uid) = (None, None);
@@ -161,6 +167,7 @@ impl StatusWriter {
             let error = match patched {
                 Ok(pod) => {
                     backoff.reset();
+                    failures.succeeded();
                     if self.record_written(status, &pod) {
                         return;
                     }
@@ -177,12 +184,13 @@ impl StatusWriter {
                 self.state.send_modify(|state| state.phase = Phase::Stopped);
                 return;
             }
-            let text = stdx::chain(&error);
+            // The creation of a mirror Pod reports its own failures.
+            if !error.is_not_found() {
+                failures.failed(stdx::chain(&error));
+            }
             if error.retryable() || error.is_not_found() {
-                tracing::debug!(pod = %self.id, error = text, "pod status not written");
                 backoff.sleep().await;
             } else {
-                tracing::warn!(pod = %self.id, error = text, "pod status rejected");
                 tokio::time::sleep(MAX_RETRY_DELAY).await;
             }
         }

@@ -186,6 +186,8 @@ pub(crate) struct WorkerState {
     pub(crate) sandbox_failure: Option<SandboxFailure>,
     /// Ids of containers that are being stopped, with the time at which they are killed.
     pub(crate) stopping: HashMap<String, Instant>,
+    /// Ids of containers that the agent stops because the node's Lease expires.
+    pub(crate) fenced: HashSet<String>,
     /// Ids of containers whose postStart hook runs.
     pub(crate) post_start_hooks: HashSet<String>,
     pub(crate) resize: ResizeState,

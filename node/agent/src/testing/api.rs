@@ -32,6 +32,7 @@ struct State {
     /// All changes for watches: revision, type, key and object.
     log: Vec<(u64, &'static str, ObjectKey, Value)>,
     revision: u64,
+    is_unreachable: bool,
 }
 
 /// Resource (`pods`), namespace and name.
@@ -61,6 +62,11 @@ impl Api {
 
     pub(crate) fn client(&self) -> Client {
         Client::local(Arc::new(self.clone()), "test")
+    }
+
+    /// Makes new requests fail, or succeed again.
+    pub(crate) fn set_unreachable(&self, is_unreachable: bool) {
+        self.state.lock().is_unreachable = is_unreachable;
     }
 
     /// Creates or replaces an object.
@@ -318,6 +324,9 @@ fn failure(reason: &str) -> Response<Body> {
 #[async_trait]
 impl Transport for Api {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, Error> {
+        if self.state.lock().is_unreachable {
+            return Err(Error::Unreachable(None));
+        }
         let (key, sub) = parse(request.uri().path());
         let query = request.uri().query().unwrap_or_default();
         let query: HashMap<String, String> =

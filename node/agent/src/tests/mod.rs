@@ -3,7 +3,9 @@
 mod node;
 mod pods;
 mod resize;
+mod self_fencing;
 mod storage;
+mod without_masters;
 
 use crate::testing::Dir;
 use crate::testing::api::Api;
@@ -72,6 +74,20 @@ impl Node {
         self.api
             .until(|api| api.get("pods", "default", pod).and_then(|pod| condition(&pod["status"])))
             .await
+    }
+
+    /// Waits until a condition holds for the running containers; returns them.
+    async fn until_running(
+        &self,
+        condition: impl Fn(&[runtime::Container]) -> bool,
+    ) -> Vec<runtime::Container> {
+        let running = || async {
+            let mut all = runtime::Runtime::list_containers(&self.runtime).await.unwrap();
+            all.retain(crate::pod::runtime_pod::is_running);
+            all
+        };
+        stdx::wait::until("the containers run", || async { condition(&running().await) }).await;
+        running().await
     }
 
     async fn until_phase(&self, pod: &str, phase: &str) -> Value {

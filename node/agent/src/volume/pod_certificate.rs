@@ -117,17 +117,20 @@ impl Renewal {
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| format!("while generating keypair: {error}"))?;
         let mut backoff = BACKOFF;
+        let mut failures =
+            stdx::FailureLog::new(format!("certificate request of pod {}", self.pod.id));
         let (chain, renew_at) = loop {
             let error = match self.request(&proof).await {
                 Ok(decision) => break decision?,
                 Err(error) => stdx::chain(&error),
             };
-            tracing::warn!(pod = %self.pod.id, error, "pod certificate request failed");
+            failures.failed(&error);
             if self.latest.borrow().is_err() {
                 self.publish(Err(format!("credential bundle is not issued yet: {error}")));
             }
             tokio::time::sleep(backoff.next_delay()).await;
         };
+        failures.succeeded();
         self.publish(Ok(Credentials { key, chain }));
         Ok(Duration::try_from(renew_at.duration_since(Timestamp::now())).unwrap_or_default())
     }

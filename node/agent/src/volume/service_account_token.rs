@@ -21,6 +21,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 struct Token {
     text: String,
     renew_at: Instant,
+    /// Failed renewals.
+    failures: Option<stdx::FailureLog>,
 }
 
 /// The tokens of one Pod, by volume and path.
@@ -49,14 +51,17 @@ impl Tokens {
         let error = match request(client, pod, projection).await {
             Ok(token) => {
                 let text = token.text.clone();
-                self.0.insert(key, token);
+                if let Some(mut failures) = self.0.insert(key, token).and_then(|old| old.failures) {
+                    failures.succeeded();
+                }
                 return Ok(text);
             }
             Err(error) => error,
         };
         // The old token is still valid.
         let Some(old) = self.0.get_mut(&key) else { return Err(error) };
-        tracing::warn!(pod = %spec::id(pod), volume, error, "service account token not renewed");
+        let operation = format!("renewal of the token in volume {volume} of pod {}", spec::id(pod));
+        old.failures.get_or_insert_with(|| stdx::FailureLog::new(operation)).failed(error);
         old.renew_at = now + RETRY_INTERVAL;
         Ok(old.text.clone())
     }
@@ -112,5 +117,5 @@ async fn request(
         Err(_) => timestamps::seconds(DEFAULT_EXPIRATION_SECONDS),
     };
     let text = fields::text(&status, "/token").to_owned();
-    Ok(Token { text, renew_at: Instant::now() + (validity / 10 * 8).min(MAX_AGE) })
+    Ok(Token { text, failures: None, renew_at: Instant::now() + (validity / 10 * 8).min(MAX_AGE) })
 }

@@ -23,7 +23,7 @@ use super::spec;
 use super::status::{self, HostInfo};
 use super::status_writer::StatusWriter;
 use super::worker_state::{EVICTED, ProbeResults, TerminationCause, WorkerState};
-use super::{image_pull, networking, resize};
+use super::{image_pull, lease_expiry, networking, resize};
 use crate::ctx::Ctx;
 use crate::timestamps::{self, seconds};
 use crate::volume::{self, Volumes};
@@ -60,6 +60,7 @@ pub(crate) struct Worker {
     began: (Instant, Duration),
     /// End of the delay after a failed step.
     steps_paused_until: Option<Instant>,
+    step_failures: stdx::FailureLog,
     /// Whether files of volumes may be out of date.
     are_volumes_stale: bool,
 }
@@ -110,6 +111,7 @@ impl Worker {
         let (client, shutdown) = (ctx.client.clone(), ctx.shutdown.clone());
         Self {
             status_writer: StatusWriter::new(client, handle.id.clone(), &pod, shutdown),
+            step_failures: stdx::FailureLog::new(format!("sync of pod {}", handle.id)),
             began: (now, timestamps::elapsed(state.started_at)),
             are_volumes_stale: runtime_pod.is_sandbox_ready(),
             ctx,
@@ -166,9 +168,9 @@ impl Worker {
         match plan {
             Plan::Steps(steps) => {
                 for step in steps {
-                    if let Err(error) = self.take_step(step).await {
-                        let error = error.text();
-                        tracing::warn!(pod = %self.handle.id, error, "pod sync step failed");
+                    let taken = self.take_step(step).await;
+                    self.step_failures.record(&taken);
+                    if taken.is_err() {
                         self.steps_paused_until = Some(Instant::now() + FAILED_STEP_DELAY);
                         break;
                     }
@@ -190,6 +192,7 @@ impl Worker {
     /// Updates what the worker knows of its containers.
     async fn refresh(&mut self) {
         self.runtime_pod.refresh(&*self.ctx.runtime).await;
+        lease_expiry::observe(&self.ctx, &self.handle, &mut self.runtime_pod, &mut self.state);
         self.state.observe(&self.runtime_pod, Instant::now());
     }
 
@@ -246,6 +249,9 @@ impl Worker {
             }
             TaskResult::ContainerStopped { container_id } => {
                 self.state.stopping.remove(&container_id);
+            }
+            TaskResult::Fenced { container_id } => {
+                self.state.fenced.insert(container_id);
             }
             TaskResult::ImagePull { container, image, result } => {
                 image_pull::record_result(&mut self.state, &container, &image, *result);

@@ -107,7 +107,7 @@ impl Worker {
             Ok(None) => return,
             Err(error) => return self.image_failed(kind, name, error),
         };
-        let lease = match single_instance::bind_to_lease(&ctx, &handle.id, &pod).await {
+        let lease = match single_instance::bind_to_lease(&ctx, &handle, &pod).await {
             Ok(lease) => lease,
             Err(error) => {
                 let retry_at = Instant::now() + RETRY_DELAY;
@@ -307,6 +307,7 @@ impl Worker {
             self.runtime_pod.containers.clear();
             self.remove_logs().await;
         }
+        self.ctx.lease.pods.lock().remove(&self.handle.id.uid);
         self.state.is_released = true;
         Ok(())
     }
@@ -314,6 +315,10 @@ impl Worker {
     /// Deletes the API object of a Pod that has ended, and everything that the node has of the Pod.
     pub(super) async fn delete(&mut self) {
         let id = &self.handle.id;
+        if spec::is_static(&self.pod) {
+            // Its manifest may come back while no master can be reached.
+            self.status_writer.stop();
+        }
         self.status_writer.flushed().await;
         api_object::delete(&self.ctx.client, &self.handle).await;
         for sandbox in self.runtime_pod.sandboxes() {

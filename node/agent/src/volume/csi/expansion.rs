@@ -28,25 +28,38 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
     if !ctx.config.create_files {
         return;
     }
+    let mut failures = stdx::FailureLog::new("reconciliation of volume sizes");
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        let mut result = Ok(());
         for handle in pods.active() {
-            poll_pod(ctx, &handle.pod()).await;
+            result = result.and(poll_pod(ctx, &handle.pod()).await);
+        }
+        match result {
+            Ok(()) => failures.succeeded(),
+            Err(error) => failures.failed(error),
         }
     }
 }
 
-async fn poll_pod(ctx: &Ctx, pod: &Pod) {
+/// Returns the last error of the API server; others become events.
+async fn poll_pod(ctx: &Ctx, pod: &Pod) -> Result<(), String> {
+    let mut result = Ok(());
     for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
         match poll_volume(ctx, pod, volume).await {
             Ok(()) => {}
             Err(error @ Error::Api(_)) => {
-                let (pod, error) = (spec::id(pod), error.text());
-                tracing::warn!(%pod, volume = volume.name, error, "volume size not reconciled");
+                result = Err(format!(
+                    "volume {} of pod {}: {}",
+                    volume.name,
+                    spec::id(pod),
+                    error.text()
+                ));
             }
             Err(error) => ctx.events.pod(pod, Type::Warning, "VolumeResizeFailed", &error.text()),
         }
     }
+    result
 }
 
 async fn poll_volume(ctx: &Ctx, pod: &Pod, volume: &Volume) -> Result<()> {
