@@ -56,6 +56,8 @@ pub mod bootstrap;
 
 pub mod bootstrap_token;
 
+pub mod node_certificates;
+
 #[cfg(test)]
 mod fuzz;
 #[cfg(test)]

@@ -18,3 +18,12 @@ pub use self::{
     selector::label_selector,
     value::{group_version_kind, plain},
 };
+
+/// Parses a boolean as Go's `strconv.ParseBool`.
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
+}

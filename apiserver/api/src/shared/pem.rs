@@ -1,15 +1,7 @@
 //! PEM blocks, and the parts of X.509 certificates that validation needs.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-
-/// Tag of an ASN.1 SEQUENCE, with which each certificate begins.
-const SEQUENCE: u8 = 0x30;
-
-/// Object identifier of the basic constraints extension, 2.5.29.19, in DER.
-const BASIC_CONSTRAINTS: [u8; 5] = [0x06, 0x03, 0x55, 0x1d, 0x13];
-
-/// `TRUE` in DER.
-const TRUE: [u8; 3] = [0x01, 0x01, 0xff];
+use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
 
 pub(crate) struct Block<'a> {
     /// Type of the block, such as `CERTIFICATE`.
@@ -18,35 +10,42 @@ pub(crate) struct Block<'a> {
     pub(crate) der: Vec<u8>,
 }
 
-/// Returns the valid blocks of a text.
+/// Returns the valid blocks of a text. As in Go's `pem.Decode`, their boundaries are whole lines.
 pub(crate) fn blocks(text: &str) -> Vec<Block<'_>> {
-    let parse = |part| {
-        let (label, rest): (&str, &str) = str::split_once(part, "-----")?;
-        let (body, _) = rest.split_once(&format!("-----END {label}-----"))?;
-        let (headers, body) = match body.split_once("\n\n") {
-            Some((headers, body)) if headers.contains(':') => (headers, body),
-            _ => ("", body),
-        };
-        let encoded: String = body.split_whitespace().collect();
-        let der = STANDARD.decode(encoded).ok()?;
-        Some(Block { label, has_headers: !headers.is_empty(), der })
-    };
-    text.split("-----BEGIN ").skip(1).filter_map(parse).collect()
+    let (mut found, mut open, mut encoded, mut has_headers) =
+        (Vec::new(), None, String::new(), false);
+    for line in text.lines().map(str::trim_end) {
+        let boundary = |prefix: &str| line.strip_prefix(prefix)?.strip_suffix("-----");
+        if let Some(label) = boundary("-----BEGIN ") {
+            (open, encoded, has_headers) = (Some(label), String::new(), false);
+        } else if let Some(label) = boundary("-----END ") {
+            if open.take() == Some(label)
+                && let Ok(der) = STANDARD.decode(&encoded)
+            {
+                found.push(Block { label, has_headers, der });
+            }
+        } else if encoded.is_empty() && line.contains(':') {
+            has_headers = true;
+        } else {
+            encoded.extend(line.split_whitespace());
+        }
+    }
+    found
 }
 
-/// Whether the contents of a block can be a certificate.
+/// Whether the contents of a block are one certificate.
 pub(crate) fn is_certificate(der: &[u8]) -> bool {
-    der.first() == Some(&SEQUENCE) && der.len() > 64
+    X509Certificate::from_der(der).is_ok_and(|(rest, _)| rest.is_empty())
+}
+
+/// Whether the contents of a block are one PKCS #10 request.
+pub(crate) fn is_request(der: &[u8]) -> bool {
+    X509CertificationRequest::from_der(der).is_ok_and(|(rest, _)| rest.is_empty())
 }
 
 /// Whether a certificate belongs to a certificate authority.
 pub(crate) fn is_authority(der: &[u8]) -> bool {
-    let found = der.windows(BASIC_CONSTRAINTS.len()).position(|part| part == BASIC_CONSTRAINTS);
-    let Some(at) = found else { return false };
-    let rest = &der[at + BASIC_CONSTRAINTS.len()..];
-    // The extension can be critical; its value is a SEQUENCE within an OCTET STRING.
-    let rest = rest.strip_prefix(&TRUE).unwrap_or(rest);
-    matches!(rest, [0x04, _, SEQUENCE, _, value @ ..] if value.starts_with(&TRUE))
+    X509Certificate::from_der(der).is_ok_and(|(_, certificate)| certificate.is_ca())
 }
 
 #[cfg(test)]
@@ -61,13 +60,17 @@ mod tests {
         let found: Vec<_> =
             found.iter().map(|b| (b.label, b.has_headers, b.der.as_slice())).collect();
         assert_eq!(found, [("A", false, &[0, 1, 2][..]), ("B", true, &[0])]);
+        assert!(blocks(&text.replace('\n', " ")).is_empty());
     }
 
     #[test]
     fn an_authority_has_the_constraint() {
-        let constraint = |value: &[u8]| [&[0u8, 0][..], &BASIC_CONSTRAINTS, &TRUE, value].concat();
-        assert!(is_authority(&constraint(&[0x04, 0x05, 0x30, 0x03, 0x01, 0x01, 0xff])));
-        assert!(!is_authority(&constraint(&[0x04, 0x02, 0x30, 0x00])));
-        assert!(!is_authority(&[0; 80]));
+        let authority = stdx::pki::Authority::create("authority").expect("an authority");
+        let issued = authority.issue(&stdx::pki::CertSpec::default()).expect("a certificate");
+        let [authority, leaf] =
+            [authority.cert_pem(), issued.cert_pem.as_str()].map(|pem| blocks(pem).remove(0).der);
+        assert!(is_authority(&authority));
+        assert!(is_certificate(&leaf) && !is_authority(&leaf));
+        assert!(!is_certificate(&authority[..authority.len() - 1]));
     }
 }

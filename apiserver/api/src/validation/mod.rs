@@ -16,8 +16,8 @@ use crate::{
         self,
         definition::{KindDef, StatusMetadata},
     },
-    shared::metadata,
-    status::{Errors, FieldError},
+    shared::{domain_path, metadata},
+    status::{Errors, FieldError, Path},
 };
 
 /// Validates a new object.
@@ -98,6 +98,13 @@ pub fn object_update(gvk: Gvk<'_>, new: &Value, old: &Value, is_status: bool) ->
     if is_status {
         (definition.validate_status)(new, old, &mut errors);
     }
+    errors.finish()
+}
+
+/// Validates a name such as `example.com/path`.
+pub fn domain_prefixed_path(field: &str, text: &str) -> Vec<FieldError> {
+    let mut errors = Errors::default();
+    domain_path::validate(text, &Path::new(field), &mut errors);
     errors.finish()
 }
 

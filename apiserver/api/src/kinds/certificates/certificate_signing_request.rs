@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     fields::{get, has, integer, list, text, texts},
     kinds::definition::KindDef,
-    shared::{metadata, signer_name},
+    shared::{metadata, pem, signer_name},
     status::{Errors, Path},
     table::row::{NONE, Row, human_duration},
 };
@@ -132,29 +132,22 @@ fn status(status: &Value, errors: &mut Errors) {
                    `conditions[{\"type\": \"Denied\"}]`";
         errors.invalid(&under, shown, why);
     }
-    certificate(status, &path, errors);
 }
 
 fn certificate(status: &Value, path: &Path<'_>, errors: &mut Errors) {
     let Some(encoded) = get(status, "certificate").as_str() else { return };
     let bytes = STANDARD.decode(encoded).unwrap_or_default();
-    let pem = String::from_utf8_lossy(&bytes);
-    let at = path.child("certificate");
-    let shown = "<certificate data>";
-    let mut found = false;
-    for part in pem.split("-----BEGIN ").skip(1) {
-        let kind = part.split("-----").next().unwrap_or_default();
-        if kind == "CERTIFICATE" {
-            found = true;
-        } else {
-            let why = format!("only CERTIFICATE PEM blocks are allowed, found {kind:?}");
-            errors.invalid(&at, shown, &why);
-            return;
-        }
-    }
-    if !found {
-        let why = "must contain at least one CERTIFICATE PEM block";
-        errors.invalid(&at, shown, why);
+    let text = String::from_utf8_lossy(&bytes);
+    let blocks = pem::blocks(&text);
+    let wrong = blocks.iter().find_map(|block| match block.label {
+        "CERTIFICATE" if block.has_headers => Some("no PEM block headers are permitted".to_owned()),
+        "CERTIFICATE" if pem::is_certificate(&block.der) => None,
+        "CERTIFICATE" => Some("x509: malformed certificate".to_owned()),
+        label => Some(format!("only CERTIFICATE PEM blocks are allowed, found {label:?}")),
+    });
+    let missing = blocks.is_empty().then_some("must contain at least one CERTIFICATE PEM block");
+    if let Some(why) = wrong.as_deref().or(missing) {
+        errors.invalid(&path.child("certificate"), "<certificate data>", why);
     }
 }
 
@@ -166,9 +159,9 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     }
     let path = Path::new("status");
     status(now, errors);
-    if has(before, "certificate") && get(now, "certificate") != get(before, "certificate") {
-        let why = "updates may not modify existing certificate content";
-        errors.forbidden(&path.child("certificate"), why);
+    let is_new = get(now, "certificate") != get(before, "certificate");
+    if is_new {
+        certificate(now, &path, errors);
     }
     for kind in ["Approved", "Denied", "Failed"] {
         let count = |status: &Value| {
@@ -178,6 +171,10 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
             let why = format!("updates may not remove a condition of type {kind:?}");
             errors.forbidden(&path.child("conditions"), &why);
         }
+    }
+    if is_new && has(before, "certificate") {
+        let why = "updates may not modify existing certificate content";
+        errors.forbidden(&path.child("certificate"), why);
     }
 }
 

@@ -60,7 +60,7 @@ fn validate_create(object: &Value, errors: &mut Errors) {
         let why = "exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must \
                    be set";
         errors.invalid_omitted(&path, why);
-    } else if !pem::is_certificate(&request) {
+    } else if !pem::is_request(&request) {
         let why = "must be a valid PKCS#10 CSR";
         errors.invalid_omitted(&path.child("stubPKCS10Request"), why);
     }

@@ -66,12 +66,8 @@ impl Strategy for SigningRequest {
                 stamp(object, old, &now);
             }
             Subresource::Approval => {
-                let conditions = object.pointer("/status/conditions").cloned();
                 fields::copy(object, old, "/spec");
-                fields::copy(object, old, "/status");
-                if let Some(conditions) = conditions {
-                    fields::set(object, "/status/conditions", conditions);
-                }
+                fields::copy(object, old, "/status/certificate");
                 let now = api::meta::now_rfc3339();
                 stamp(object, old, &now);
             }
