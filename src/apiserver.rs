@@ -1,14 +1,18 @@
 //! `trireme apiserver`: an API server without scheduler and controllers, on an embedded store member or an external
 //! etcd.
 
+mod admission;
 mod audit;
 mod authentication;
 mod authorization;
 pub(crate) mod command_line;
 mod encryption;
+pub(crate) mod feature_gates;
 pub(crate) mod flags;
-mod other_flags;
+pub(crate) mod other_flags;
 mod serving;
+mod serving_names;
+mod unused_storage;
 
 use anyhow::{Context, Result};
 use flags::ApiFlags;
@@ -16,7 +20,7 @@ use other_flags::OtherFlags;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use stdx::Shutdown;
 
-use crate::server::Replica;
+use crate::server::{Replica, withdraw};
 use crate::store::{StoreFlags, duration};
 
 /// Run the API server alone, on an embedded store member or an external etcd (--etcd-servers).
@@ -24,6 +28,9 @@ use crate::store::{StoreFlags, duration};
 /// Accepts kube-apiserver's flags. A binary or link named `kube-apiserver` behaves as this command.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    // First, because the others take their values out of the matches.
+    #[command(flatten)]
+    unused: unused_storage::UnusedStorage,
     #[command(flatten)]
     etcd: EtcdFlags,
     #[command(flatten)]
@@ -75,6 +82,7 @@ impl EtcdFlags {
 /// Runs until SIGINT, SIGTERM or a failure of the store.
 pub(crate) async fn run(args: Args) -> Result<()> {
     args.other.warn();
+    args.unused.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if let Some(config) = args.etcd.config() {
         return run_on_external_etcd(&args, &config).await;
     }
@@ -89,14 +97,21 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 
 /// Runs on an external etcd until SIGINT or SIGTERM.
 async fn run_on_external_etcd(args: &Args, config: &server::storage::etcd::Config) -> Result<()> {
+    feature_gates::check(&args.store.feature_gates, false)?;
     let shutdown = Shutdown::new();
     args.api.renew_certificates(&shutdown)?;
-    let api = args.api.clone().with_address(None).config(&args.store.name)?;
+    let mut api = args.api.clone().with_address(None);
+    if let Some(version) = &args.unused.tls_min_version {
+        api.serving.apiserver_tls_min_version.clone_from(version);
+    }
+    let api = api.config(&args.store.name)?;
     let storage = server::storage::etcd::Etcd::connect(config, &shutdown);
     let storage = Box::pin(storage).await.context("connecting to --etcd-servers")?;
     storage.stand_for_election(&shutdown);
     let server = server::Server::start(api, Arc::new(storage), shutdown.clone()).await?;
+    args.api.publish_names(&server, None);
     crate::dev::interrupted().await;
+    withdraw(&server).await;
     shutdown.trigger();
     server.closed().await;
     Ok(())
@@ -111,6 +126,17 @@ mod tests {
     struct Line {
         #[command(flatten)]
         args: Args,
+    }
+
+    #[test]
+    fn flags_of_the_unused_storage_cause_warnings() {
+        let unused = |line: &str| Line::try_parse_from(line.split(' ')).expect("flags").args.unused;
+        let external =
+            unused("x --etcd-servers=http://a --data-dir=d --tls-min-version VersionTLS13");
+        assert_eq!(external.warnings, ["--data-dir has no effect with --etcd-servers"]);
+        assert_eq!(external.tls_min_version.as_deref(), Some("VersionTLS13"));
+        let embedded = unused("x --data-dir=d --etcd-prefix=/p");
+        assert_eq!(embedded.warnings, ["--etcd-prefix has no effect without --etcd-servers"]);
     }
 
     #[test]

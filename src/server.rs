@@ -9,7 +9,9 @@ use std::{sync::Arc, time::Duration};
 use stdx::Shutdown;
 use tokio::task::JoinHandle;
 
+use crate::apiserver::feature_gates;
 use crate::apiserver::flags::ApiFlags;
+use crate::apiserver::other_flags::OtherFlags;
 use crate::controllers::Configuration;
 use crate::elected_flags::ElectedFlags;
 use crate::store::StoreFlags;
@@ -33,6 +35,8 @@ pub(crate) struct Args {
     api: ApiFlags,
     #[command(flatten)]
     elected: ElectedFlags,
+    #[command(flatten)]
+    other: OtherFlags,
     /// Comma-separated components to run.
     #[arg(
         long,
@@ -45,6 +49,7 @@ pub(crate) struct Args {
 
 /// Runs until SIGINT, SIGTERM or a failure of the store.
 pub(crate) async fn run(args: Args) -> Result<()> {
+    args.other.warn();
     if let Some(unknown) = args.components.iter().find(|name| !COMPONENTS.contains(&&***name)) {
         bail!("unknown component {unknown:?}; available: {}", COMPONENTS.join(", "));
     }
@@ -106,14 +111,16 @@ impl Replica {
             certificates::create(&api.cert_dir.join("etcd"), api.address())?;
         }
         api.renew_certificates(&server_stop)?;
-        let flags = flags.clone().with_certificates(&api.cert_dir);
+        let mut flags = flags.clone().with_certificates(&api.cert_dir);
+        flags.feature_gates = feature_gates::check(&flags.feature_gates, true)?;
         let config = store_config(&flags, compaction_interval)?;
         let clients = store::Serving::from(&config);
-        let api = api.config(&flags.name)?;
+        let api_config = api.config(&flags.name)?;
         let store = store::start(config, store_stop.clone()).await?;
         let serving = serve_store(clients, &store, &store_stop).await?;
         let storage = Arc::new(server::storage::embedded::Embedded::new(store.clone()));
-        let server = server::Server::start(api, storage, server_stop.clone()).await?;
+        let server = server::Server::start(api_config, storage, server_stop.clone()).await?;
+        api.publish_names(&server, Some(store.clone()));
         Ok(Self { store, server, store_stop, server_stop, serving })
     }
 
@@ -176,11 +183,20 @@ impl Replica {
 
     /// Stops both: the API server finishes open requests, the store transfers leadership.
     pub(crate) async fn stop(self) -> Result<()> {
+        withdraw(&self.server).await;
         self.server_stop.trigger();
         self.server.closed().await;
         self.store_stop.trigger();
         let _ = self.serving.await;
         self.store.closed().await.context("store stopped")
+    }
+}
+
+/// Waits for `--shutdown-delay-duration`, or for a second signal.
+pub(crate) async fn withdraw(server: &server::Server) {
+    tokio::select! {
+        () = server.withdraw() => {}
+        () = crate::dev::interrupted() => {}
     }
 }
 
@@ -241,6 +257,26 @@ mod tests {
             let found = (config.auto_compaction, config.auto_disarm);
             assert_eq!(found, (expected, true), "{:?}", flags.collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn a_master_takes_the_flags_of_kube_apiserver() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let directory = format!("--cert-dir={}", temporary.path().display());
+        let flags = "x --create-certificate --profiling=false --tracing-config-file=t --event-ttl=2h \
+            --shutdown-delay-duration=7s --min-request-timeout=9 --default-unreachable-toleration-seconds=20 \
+            --service-account-extend-token-expiration=false --kubelet-preferred-address-types=Hostname,ExternalIP";
+        let line =
+            Line::try_parse_from(flags.split(' ').chain([directory.as_str()])).expect("flags");
+        let config = line.args.api.config("m").expect("a configuration");
+        assert_eq!((config.event_ttl_seconds, config.min_watch_seconds), (7200, 9));
+        assert_eq!(
+            (config.not_ready_toleration_seconds, config.unreachable_toleration_seconds),
+            (300, 20)
+        );
+        assert_eq!(config.shutdown_delay, Duration::from_secs(7));
+        assert_eq!(config.agent_address_types, ["Hostname", "ExternalIP"]);
+        assert!(!config.extend_token_expiration);
     }
 
     #[test]

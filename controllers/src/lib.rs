@@ -42,7 +42,7 @@ mod storage;
 mod testing;
 
 pub use addons::{addon_names, dns_address};
-pub use certificates::node_recovery;
+pub use certificates::{node_recovery, serving_names};
 pub use config::{Autoscaling, Config, EvictionLimits, Profile, Signing};
 pub use error::Error;
 pub use manager::{CONTROLLERS, run, start_informers};

@@ -30,7 +30,7 @@ fn is_kube_apiserver(args: &[OsString]) -> bool {
     name.is_some_and(|name| name == KUBE_APISERVER)
 }
 
-/// Rewrites the command line if it is for this command; others are unchanged.
+/// Rewrites the command line if it is for this command or `trireme server`; others are unchanged.
 pub(crate) fn prepare(mut args: Vec<OsString>) -> Vec<OsString> {
     if is_kube_apiserver(&args) {
         let defaults = [format!("--cert-dir={CERT_DIR}"), format!("--{SELF_SIGNED}")];
@@ -38,7 +38,9 @@ pub(crate) fn prepare(mut args: Vec<OsString>) -> Vec<OsString> {
         args.splice(1..1, inserted.map(OsString::from));
     }
     let command = args.iter().skip(1).position(|arg| !arg.to_string_lossy().starts_with('-'));
-    let Some(at) = command.filter(|at| args[at + 1] == COMMAND) else { return args };
+    let Some(at) = command.filter(|at| args[at + 1] == COMMAND || args[at + 1] == "server") else {
+        return args;
+    };
     let flags = args.split_off(at + 2);
     args.extend(flags.into_iter().map(|flag| match flag.to_str() {
         Some(text) => rewrite(text).into(),
@@ -88,5 +90,6 @@ mod tests {
         assert_eq!(prepared(&args), args);
         let args = prepared(&["trireme", "apiserver", "--tls-min-version=VersionTLS13"]);
         assert_eq!(args[2], "--apiserver-tls-min-version=VersionTLS13");
+        assert_eq!(prepared(&["trireme", "server", "--tls-min-version=VersionTLS13"])[2], args[2]);
     }
 }

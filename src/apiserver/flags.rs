@@ -1,14 +1,16 @@
 //! Flags of the API server and their conversion to its configuration. Shared by `trireme server` and `trireme
 //! apiserver`.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
 use stdx::tls::{ClientAuth, ServerTls};
 
+use super::admission::AdmissionFlags;
 use super::audit::AuditFlags;
 use super::authentication::AuthenticationFlags;
 use super::authorization::AuthorizationFlags;
@@ -18,8 +20,9 @@ use crate::certs::renewal::{self, Selection};
 use crate::machine::address;
 use crate::store::duration;
 
-/// Admission plugin that can't be disabled.
-const QUOTA_PLUGIN: &str = "ResourceQuota";
+/// Types of the addresses of a Node.
+const ADDRESS_TYPES: [&str; 5] =
+    ["Hostname", "InternalDNS", "InternalIP", "ExternalDNS", "ExternalIP"];
 
 /// Flags of the API server; names are kube-apiserver's.
 #[derive(Debug, Clone, clap::Args)]
@@ -61,6 +64,10 @@ pub(crate) struct ApiFlags {
     /// Maximum lifetime of ServiceAccount tokens; longer requests get this one.
     #[arg(long, value_parser = duration::parse, value_name = "DURATION")]
     service_account_max_token_expiration: Option<Duration>,
+    /// Make the default tokens of Pods valid for a year, for programs that read them only once. They still end with
+    /// their Pod.
+    #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    service_account_extend_token_expiration: bool,
     /// Additional keys that verify ServiceAccount tokens: PEM files of keys and certificates.
     #[arg(long)]
     service_account_key_file: Vec<PathBuf>,
@@ -90,12 +97,25 @@ pub(crate) struct ApiFlags {
     /// Maximum number of concurrent mutating requests; more are rejected with status 429. 0 is unlimited.
     #[arg(long, default_value_t = 200, value_name = "N")]
     max_mutating_requests_inflight: usize,
-    /// Admission plugins to disable, such as ServiceAccount.
+    /// Watches without a timeout end after one to two times this duration; 0 is never.
+    #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
+    min_request_timeout: u32,
+    /// Time after SIGTERM for which /readyz fails but requests are served. Open requests then get up to
+    /// --request-timeout.
+    #[arg(long, default_value = "0s", value_parser = duration::parse, value_name = "DURATION")]
+    shutdown_delay_duration: Duration,
+    /// Time for which Events are kept; 0s is forever.
+    #[arg(long, default_value = "1h", value_parser = duration::parse, value_name = "DURATION")]
+    event_ttl: Duration,
+    /// Built-in APIs to disable or enable, such as batch/v1=false or batch/v1/cronjobs=false.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
-    disable_admission_plugins: Vec<String>,
-    /// Admission plugins to enable. All supported ones are enabled by default.
-    #[arg(long, value_delimiter = ',', value_name = "LIST")]
-    enable_admission_plugins: Vec<String>,
+    runtime_config: Vec<String>,
+    /// Respond with status 502 instead of the redirects of aggregated API servers.
+    #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    aggregator_reject_forwarding_redirect: bool,
+    /// Types of the addresses at which node agents are reached, in the order of preference.
+    #[arg(long, value_delimiter = ',', value_parser = ADDRESS_TYPES, default_value = "InternalIP,ExternalIP,Hostname", value_name = "LIST")]
+    kubelet_preferred_address_types: Vec<String>,
     /// Client certificate for node agents [default: apiserver-kubelet-client.crt in --cert-dir].
     #[arg(long, value_name = "FILE", requires = "kubelet_client_key")]
     kubelet_client_certificate: Option<PathBuf>,
@@ -112,7 +132,9 @@ pub(crate) struct ApiFlags {
     #[arg(long, value_name = "FILE", requires = "proxy_client_cert_file")]
     proxy_client_key_file: Option<PathBuf>,
     #[command(flatten)]
-    serving: ServingFlags,
+    admission: AdmissionFlags,
+    #[command(flatten)]
+    pub(super) serving: ServingFlags,
     #[command(flatten)]
     authentication: AuthenticationFlags,
     #[command(flatten)]
@@ -154,12 +176,23 @@ impl ApiFlags {
         config.service_cidr = self.service_cluster_ip_range;
         config.node_ports = ports(&self.service_node_port_range)?;
         config.tls_limits = self.serving.limits()?;
+        config.sni_certificates = self.serving.sni_certificates()?;
         let issuers = self.service_account_issuer.split_first();
         let (issuer, further) = issuers.context("--service-account-issuer is empty")?;
         config.issuer.clone_from(issuer);
         config.access.further_issuers = further.to_vec();
         config.access.jwks_url.clone_from(&self.service_account_jwks_uri);
-        config.access.max_token_lifetime = self.service_account_max_token_expiration;
+        config.access.max_token_lifetime =
+            self.service_account_max_token_expiration.filter(|limit| !limit.is_zero());
+        config.extend_token_expiration = self.service_account_extend_token_expiration;
+        if config.extend_token_expiration
+            && config.access.max_token_lifetime > Some(Duration::from_secs(3600))
+        {
+            tracing::warn!(
+                "--service-account-max-token-expiration limits the default tokens of Pods only with \
+                 --service-account-extend-token-expiration=false"
+            );
+        }
         config.access.authorization = self.authorization.config()?;
         config.access.policy_file = self.authorization.authorization_policy_file.clone();
         self.authentication.apply(&mut config.access)?;
@@ -168,11 +201,9 @@ impl ApiFlags {
         config.verifying_keys.clone_from(&self.service_account_key_file);
         config.token_auth_file.clone_from(&self.token_auth_file);
         config.bootstrap_tokens = self.enable_bootstrap_token_auth;
-        config.request_timeout = self.request_timeout;
-        config.priority_and_fairness = self.enable_priority_and_fairness;
-        config.max_requests_inflight = self.max_requests_inflight;
-        config.max_mutating_requests_inflight = self.max_mutating_requests_inflight;
-        config.disabled_admission_plugins = self.disabled_admission_plugins()?;
+        self.apply_to_requests(&mut config)?;
+        self.admission.apply(&mut config)?;
+        config.agent_address_types.clone_from(&self.kubelet_preferred_address_types);
         let or =
             |given: &Option<PathBuf>, name: &str| Some(given.clone().unwrap_or_else(|| file(name)));
         config.agent_client_cert =
@@ -197,18 +228,29 @@ impl ApiFlags {
         }
     }
 
-    /// Disabled admission plugins; an error if an unsupported one is to be enabled.
-    fn disabled_admission_plugins(&self) -> Result<Vec<String>> {
-        let is_known = |name: &str| name == QUOTA_PLUGIN || server::is_admission_plugin(name);
-        let enabled = &self.enable_admission_plugins;
-        if let Some(unknown) = enabled.iter().find(|name| !is_known(name)) {
-            bail!("--enable-admission-plugins: {unknown} is not supported");
+    /// Sets the served resources, and the limits on requests.
+    fn apply_to_requests(&self, config: &mut server::Config) -> Result<()> {
+        let resources = server::config::RuntimeConfig::parse(&self.runtime_config);
+        config.runtime_config = resources.map_err(|why| anyhow!("--runtime-config: {why}"))?;
+        config.request_timeout = self.request_timeout;
+        config.min_watch_seconds = self.min_request_timeout;
+        config.shutdown_delay = self.shutdown_delay_duration;
+        let ttl = u32::try_from(self.event_ttl.as_millis().div_ceil(1000));
+        config.event_ttl_seconds =
+            ttl.context("--event-ttl is too long; 0s keeps Events forever")?;
+        config.priority_and_fairness = self.enable_priority_and_fairness;
+        config.max_requests_inflight = self.max_requests_inflight;
+        config.max_mutating_requests_inflight = self.max_mutating_requests_inflight;
+        config.reject_aggregated_redirects = self.aggregator_reject_forwarding_redirect;
+        Ok(())
+    }
+
+    /// Publishes the names in the serving certificates, except as `kube-apiserver`: upstream's controllers approve no
+    /// serving certificates.
+    pub(crate) fn publish_names(&self, server: &Arc<server::Server>, store: Option<store::Handle>) {
+        if !self.serving.creates_certificate {
+            super::serving_names::start(server.clone(), store);
         }
-        let disabled = &self.disable_admission_plugins;
-        if disabled.iter().any(|name| name == QUOTA_PLUGIN) {
-            bail!("--disable-admission-plugins: {QUOTA_PLUGIN} is part of every write");
-        }
-        Ok(disabled.clone())
     }
 
     /// Renews expiring certificates now and until shutdown, if the authorities' keys are available.

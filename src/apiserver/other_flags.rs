@@ -39,9 +39,7 @@ const FLAGS: &[Flag] = &[
     Flag("goaway-chance", Only(&["0"], "clients are not asked to reconnect")),
     Flag("livez-grace-period", Ignored("the server is live once it serves requests")),
     Flag("min-compatibility-version", Only(&[""], FIXED_VERSION)),
-    Flag("min-request-timeout", Ignored("watches last 30 to 60 minutes unless the client chooses")),
     Flag("runtime-config-emulation-forward-compatible", Only(&["false"], FIXED_VERSION)),
-    Flag("shutdown-delay-duration", Ignored(CLOSING)),
     Flag("shutdown-send-retry-after", Ignored(CLOSING)),
     Flag("shutdown-watch-termination-grace-period", Ignored(CLOSING)),
     Flag("storage-initialization-timeout", Ignored(ETCD_CHECKS)),
@@ -65,23 +63,17 @@ const FLAGS: &[Flag] = &[
     Flag("permit-address-sharing", Ignored("the port can always be reused after a restart")),
     Flag("permit-port-sharing", Only(&["false"], "two servers can't share a port")),
     Flag("tls-curve-preferences", Only(&[""], "see --tls-cipher-suites")),
-    Flag("tls-sni-cert-key", Only(&["", "[]"], "there is one certificate: --tls-cert-file")),
     // Features
     Flag("contention-profiling", Ignored("there are no profiles")),
     Flag("debug-socket-path", Only(&[""], "there are no profiles")),
     Flag("profiling", Ignored("there are no profiles")),
     // Authentication
-    Flag("service-account-extend-token-expiration", Ignored("tokens expire as requested")),
     Flag("service-account-lookup", Only(&["true"], "tokens end with their ServiceAccount")),
     Flag("service-account-signing-endpoint", Only(&[""], "see --service-account-signing-key-file")),
     // Resources
-    Flag("runtime-config", Only(&["", "api/ga=true"], "the served API versions are fixed")),
     Flag("egress-selector-config-file", Only(&[""], "the server connects directly")),
     // Admission
     Flag("admission-control", Only(&[""], "see --disable-admission-plugins")),
-    Flag("admission-control-config-file", Only(&[""], "admission plugins have no configuration")),
-    Flag("default-not-ready-toleration-seconds", Only(&["300"], "the duration is fixed")),
-    Flag("default-unreachable-toleration-seconds", Only(&["300"], "the duration is fixed")),
     // Metrics and logs
     Flag("allow-metric-labels", Ignored(METRICS)),
     Flag("allow-metric-labels-manifest", Ignored(METRICS)),
@@ -95,9 +87,8 @@ const FLAGS: &[Flag] = &[
     Flag("logging-format", Ignored(LOGS)),
     Flag("v", Ignored(LOGS)),
     Flag("vmodule", Ignored(LOGS)),
-    Flag("tracing-config-file", Only(&[""], "traces are not exported")),
+    Flag("tracing-config-file", Ignored("traces are not exported")),
     // Others
-    Flag("aggregator-reject-forwarding-redirect", Ignored("redirects are not followed")),
     Flag("allow-privileged", Only(&["true"], "privileged containers are limited by Pod security")),
     Flag("coordinated-leadership-lease-duration", Ignored(NO_LEASE_CANDIDATES)),
     Flag("coordinated-leadership-renew-deadline", Ignored(NO_LEASE_CANDIDATES)),
@@ -105,8 +96,6 @@ const FLAGS: &[Flag] = &[
     Flag("enable-aggregator-routing", Ignored("aggregated API servers are reached at their Pods")),
     Flag("enable-logs-handler", Ignored("there is no /logs")),
     Flag("endpoint-reconciler-type", Only(&["lease"], "endpoints follow the API servers' leases")),
-    Flag("event-ttl", Only(&["1h0m0s", "1h", "60m"], "events are kept for an hour")),
-    Flag("kubelet-preferred-address-types", Ignored("node agents are reached at their InternalIP")),
     Flag("kubelet-timeout", Ignored("the timeout is fixed")),
     Flag("kubernetes-service-node-port", Only(&["0"], "the Service has no node port")),
     Flag("max-connection-bytes-per-sec", Only(&["0"], "connections are not throttled")),
@@ -123,7 +112,7 @@ pub(crate) struct OtherFlags {
 
 impl OtherFlags {
     /// Logs a warning for each given flag.
-    pub(super) fn warn(&self) {
+    pub(crate) fn warn(&self) {
         self.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     }
 }

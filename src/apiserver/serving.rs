@@ -1,10 +1,10 @@
 //! Flags of the HTTPS port, and the certificate that a server creates for itself under the name `kube-apiserver`.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use stdx::pki::{Authority, CertSpec};
-use stdx::tls::{Limits, Version};
+use stdx::tls::{Limits, SniCertificate, Version};
 
 /// Flags of the HTTPS port; names are kube-apiserver's.
 #[derive(Debug, Clone, clap::Args)]
@@ -15,12 +15,15 @@ pub(crate) struct ServingFlags {
     /// Private key of the serving certificate [default: apiserver.key in --cert-dir].
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
+    /// Serving certificate for clients that ask for one of these names [default: its own]. Can be repeated.
+    #[arg(long, value_name = "CERT,KEY[:NAME,...]")]
+    tls_sni_cert_key: Vec<String>,
     /// Cipher suites [default: all secure ones].
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     tls_cipher_suites: Vec<String>,
     /// `--tls-min-version` of kube-apiserver, whose name is a flag of the store here.
     #[arg(long = super::command_line::TLS_MIN_VERSION, hide = true, default_value = "VersionTLS12")]
-    apiserver_tls_min_version: String,
+    pub(super) apiserver_tls_min_version: String,
     /// Create a certificate in `--cert-dir` if there is none.
     #[arg(long = super::command_line::SELF_SIGNED, hide = true)]
     pub(super) creates_certificate: bool,
@@ -49,11 +52,22 @@ impl ServingFlags {
         Ok((cert, key))
     }
 
+    /// Certificates by server name.
+    pub(super) fn sni_certificates(&self) -> Result<Vec<SniCertificate>> {
+        let given = self.tls_sni_cert_key.iter().filter(|text| !matches!(text.as_str(), "" | "[]"));
+        given
+            .map(|text| {
+                text.parse::<SniCertificate>()
+                    .map_err(|why| anyhow!("--tls-sni-cert-key={text}: {why}"))
+            })
+            .collect()
+    }
+
     /// Restrictions on connections.
     pub(super) fn limits(&self) -> Result<Limits> {
         let min_version = match self.apiserver_tls_min_version.as_str() {
-            "VersionTLS12" => Version::Tls12,
-            "VersionTLS13" => Version::Tls13,
+            "VersionTLS12" | "TLS1.2" => Version::Tls12,
+            "VersionTLS13" | "TLS1.3" => Version::Tls13,
             other => bail!("--tls-min-version must be VersionTLS12 or VersionTLS13, not {other:?}"),
         };
         let cipher_suites = self.tls_cipher_suites.clone();

@@ -1,9 +1,14 @@
 //! Configuration of the API server.
 
+mod runtime_config;
+
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+
+pub use self::runtime_config::RuntimeConfig;
+pub use crate::admission::configuration::Admission;
 
 /// Configuration of one replica.
 #[derive(Debug, Clone)]
@@ -18,6 +23,8 @@ pub struct Config {
     pub tls: stdx::tls::ServerTls,
     /// Restrictions on TLS connections.
     pub tls_limits: stdx::tls::Limits,
+    /// Serving certificates for clients that ask for their names.
+    pub sni_certificates: Vec<stdx::tls::SniCertificate>,
     /// Service cluster IP range.
     pub service_cidr: IpNet,
     /// First and last port of the node port range.
@@ -28,6 +35,8 @@ pub struct Config {
     pub signing_key: PathBuf,
     /// PEM files of further keys that verify ServiceAccount tokens; the signing key always does.
     pub verifying_keys: Vec<PathBuf>,
+    /// The default tokens of Pods are valid for a year, though nodes replace them every hour.
+    pub extend_token_expiration: bool,
     /// Static tokens: a CSV file with lines of `token,user,uid,"groups"`.
     pub token_auth_file: Option<PathBuf>,
     /// Accept bootstrap tokens.
@@ -36,6 +45,20 @@ pub struct Config {
     pub access: crate::access::configuration::Config,
     /// Names of disabled admission plugins.
     pub disabled_admission_plugins: Vec<String>,
+    /// Settings of admission plugins.
+    pub admission: Admission,
+    /// Seconds for which Pods tolerate a node that is not ready, by default.
+    pub not_ready_toleration_seconds: i64,
+    /// Seconds for which Pods tolerate an unreachable node, by default.
+    pub unreachable_toleration_seconds: i64,
+    /// Built-in resources that are not served.
+    pub runtime_config: RuntimeConfig,
+    /// Seconds for which Events are kept; 0 is forever.
+    pub event_ttl_seconds: u32,
+    /// Watches without a timeout last between this number of seconds and twice as long; 0 is no limit.
+    pub min_watch_seconds: u32,
+    /// Time for which the server is not ready, but serves, before it stops.
+    pub shutdown_delay: Duration,
     /// Timeout of requests other than watches and streams.
     pub request_timeout: Duration,
     /// Share the limits on requests in flight by priority and fairness.
@@ -54,6 +77,10 @@ pub struct Config {
     pub agent_client_key: Option<PathBuf>,
     /// CA of the node agents' serving certificates.
     pub agent_ca: Option<PathBuf>,
+    /// Types of a Node's addresses at which its agent is reached, in the order of preference.
+    pub agent_address_types: Vec<String>,
+    /// Redirects of aggregated API servers are errors: clients would follow them with their credentials.
+    pub reject_aggregated_redirects: bool,
     /// Client certificate for aggregated API servers (`--proxy-client-cert-file`).
     pub proxy_client_cert: Option<PathBuf>,
     /// Key of that certificate.
@@ -69,15 +96,24 @@ impl Config {
             listen,
             tls,
             tls_limits: stdx::tls::Limits::default(),
+            sni_certificates: Vec::new(),
             service_cidr: "10.96.0.0/16".parse().expect("a valid range"),
             node_ports: (30_000, 32_767),
             issuer: "https://kubernetes.default.svc.cluster.local".to_owned(),
             signing_key: PathBuf::new(),
             verifying_keys: Vec::new(),
+            extend_token_expiration: true,
             token_auth_file: None,
             bootstrap_tokens: true,
             access: crate::access::configuration::Config::default(),
             disabled_admission_plugins: Vec::new(),
+            admission: Admission::default(),
+            not_ready_toleration_seconds: 300,
+            unreachable_toleration_seconds: 300,
+            runtime_config: RuntimeConfig::default(),
+            event_ttl_seconds: 3600,
+            min_watch_seconds: 1800,
+            shutdown_delay: Duration::ZERO,
             request_timeout: Duration::from_secs(60),
             priority_and_fairness: true,
             max_requests_inflight: 400,
@@ -87,6 +123,8 @@ impl Config {
             agent_client_cert: None,
             agent_client_key: None,
             agent_ca: None,
+            agent_address_types: ["InternalIP", "ExternalIP", "Hostname"].map(str::to_owned).into(),
+            reject_aggregated_redirects: true,
             proxy_client_cert: None,
             proxy_client_key: None,
         }

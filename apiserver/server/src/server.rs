@@ -1,12 +1,15 @@
 //! The API server: shared state, start and shutdown.
 
 use arc_swap::ArcSwap;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::Shutdown;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::access::Access;
@@ -34,6 +37,9 @@ use crate::rest::watch::shared::SharedEvents;
 use crate::selector_index::SelectorIndexes;
 use crate::sessions::Sessions;
 use crate::storage::{self, encryption, encryption::Encrypted};
+
+/// Time for sending the last responses before the process ends.
+const FLUSH_DELAY: Duration = Duration::from_secs(1);
 
 /// Replica of the API server.
 pub struct Server {
@@ -78,6 +84,10 @@ pub struct Server {
     /// Sessions of elected components.
     pub(crate) sessions: Sessions,
     pub shutdown: Shutdown,
+    /// Triggered at shutdown, or a [delay](Self::withdraw) before it.
+    pub(crate) withdrawn: Shutdown,
+    /// Has a receiver for each request without a response, if there is a shutdown delay.
+    open_requests: watch::Sender<()>,
     /// Task that accepts connections.
     serving: Mutex<Option<JoinHandle<()>>>,
 }
@@ -97,7 +107,7 @@ impl Server {
         storage: storage::Shared,
         shutdown: Shutdown,
     ) -> Result<Arc<Self>, Error> {
-        let tls = config.tls.load_limited(&config.tls_limits)?;
+        let tls = config.tls.load_with_sni(&config.tls_limits, &config.sni_certificates)?;
         let failed = |source| Error::Listen { address: config.listen, source };
         let listener = TcpListener::bind(config.listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
@@ -109,7 +119,10 @@ impl Server {
             Some(tls),
             server.shutdown.clone(),
             move |peer, request| {
+                let is_delayed = !shared.config.shutdown_delay.is_zero();
+                let open = is_delayed.then(|| shared.open_requests.subscribe());
                 chain::serve(shared.clone(), Incoming::from_connection(peer, request))
+                    .inspect(|_| drop(open))
             },
         );
         *server.serving.lock() = Some(stdx::task::spawn("apiserver", serving));
@@ -155,10 +168,26 @@ impl Server {
             webhooks: Webhooks::default(),
             policies: Policies::default(),
             backends: backend::Pool::default(),
+            withdrawn: shutdown.child(),
+            open_requests: watch::Sender::new(()),
             shutdown,
             config,
             serving: Mutex::new(None),
         }))
+    }
+
+    /// Fails `/readyz` and leaves the endpoints of the Service `kubernetes`, then goes on serving for the shutdown
+    /// delay, so that load balancers notice.
+    pub async fn withdraw(&self) {
+        let delay = self.config.shutdown_delay;
+        if !delay.is_zero() {
+            tracing::info!(
+                ?delay,
+                "API server is not ready, and stops after --shutdown-delay-duration"
+            );
+            self.withdrawn.trigger();
+            tokio::time::sleep(delay).await;
+        }
     }
 
     /// Waits after a shutdown until open requests are complete or timed out.
@@ -168,6 +197,11 @@ impl Server {
             && serving.await.is_err()
         {
             tracing::error!("listener task panicked");
+        }
+        if !self.open_requests.is_closed() {
+            let _ = tokio::time::timeout(self.config.request_timeout, self.open_requests.closed())
+                .await;
+            tokio::time::sleep(FLUSH_DELAY).await;
         }
         if let Some(audit) = &self.audit {
             audit.flush().await;

@@ -4,23 +4,28 @@
 //! serving certificate, if all names and addresses in the request are its own, the client
 //! certificate of the service proxy, and its [recovery certificate](node_recovery).
 
-use super::{condition, has_alternative_names, is_issued, node_recovery, signers, with_condition};
+use super::{
+    condition, has_alternative_names, is_issued, node_recovery, serving_names, signers,
+    with_condition,
+};
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
     watch::Watch,
 };
+use api::node_certificates::SERVICE_PROXY;
 use http::Method;
 use ipnet::IpNet;
 use k8s_openapi::api::{
-    certificates::v1::CertificateSigningRequest, core::v1::Node, discovery::v1::EndpointSlice,
+    certificates::v1::CertificateSigningRequest,
+    core::v1::{ConfigMap, Node},
+    discovery::v1::EndpointSlice,
 };
 use serde_json::{Value, json};
 use std::{net::IpAddr, sync::Arc, time::Duration};
 use stdx::csr::Request;
 
-const SERVICE_PROXY: &str = "system:kube-proxy";
 /// Shortest interval at which a request is checked that may be approved later.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest such interval.
@@ -37,6 +42,13 @@ fn watch(watch: &mut Watch<'_>) {
     watch.primary::<CertificateSigningRequest>();
     watch.reads::<Node>();
     watch.reads::<EndpointSlice>();
+    // A former master may join as a node before its names are released.
+    watch.maps::<ConfigMap>(|ctx, map| {
+        if Key::of(map) != Key::new(serving_names::NAMESPACE, serving_names::NAME) {
+            return Vec::new();
+        }
+        ctx.cache::<CertificateSigningRequest>().list().iter().map(|one| Key::of(&**one)).collect()
+    });
 }
 
 /// Subresource that the requester must be allowed to create, and the message of the approval.
@@ -125,14 +137,14 @@ enum Names {
 
 /// Compares the names in a request for a serving certificate with those of all nodes. An address
 /// that another ready node or an API server has as well is foreign: clients would mistake the node
-/// for it.
+/// for it. So is a DNS name other than the node's name, alone or with a domain.
 fn owner_of_names(
     request: &Request,
     nodes: &[Arc<Node>],
     api_servers: &[String],
     services: IpNet,
 ) -> Names {
-    let name = request.common_name.trim_start_matches(signers::NODE);
+    let name = request.common_name.strip_prefix(signers::NODE).unwrap_or_default();
     let is_it = |node: &&Arc<Node>| node.metadata.name.as_deref() == Some(name);
     let Some(node) = nodes.iter().find(is_it).filter(|node| !addresses(node).is_empty()) else {
         return Names::Unknown;
@@ -140,13 +152,27 @@ fn owner_of_names(
     let others = nodes.iter().filter(|node| !is_it(node) && is_ready(node));
     let taken: Vec<&str> = others
         .flat_map(|node| addresses(node))
+        .chain(
+            nodes
+                .iter()
+                .filter(|node| !is_it(node))
+                .filter_map(|node| node.metadata.name.as_deref()),
+        )
         .chain(api_servers.iter().map(|one| &**one))
         .collect();
     let own = addresses(node);
+    let is_derived = |host: &str| {
+        host.strip_prefix(name).is_some_and(|domain| domain.is_empty() || domain.starts_with('.'))
+    };
+    if let Some(other) = request.dns_names.iter().find(|host| !is_derived(host)) {
+        return Names::Foreign(other.clone());
+    }
     let ips = request.ips.iter().map(ToString::to_string);
     let foreign = request.dns_names.iter().cloned().chain(ips).find(|wanted| {
         let is_own = wanted == name || own.contains(&wanted.as_str());
-        !is_own || is_reserved(wanted, services) || taken.contains(&wanted.as_str())
+        !is_own
+            || is_reserved(wanted, services)
+            || taken.iter().any(|one| serving_names::covers(one, wanted))
     });
     foreign.map_or(Names::Own, Names::Foreign)
 }
@@ -155,7 +181,11 @@ fn owner_of_names(
 /// node reports its own addresses, so a report is no proof of ownership.
 fn is_reserved(name: &str, services: IpNet) -> bool {
     if let Ok(ip) = name.parse::<IpAddr>() {
-        return ip.is_loopback() || ip.is_unspecified() || services.contains(&ip);
+        // Go takes an IPv4-mapped address for the IPv4 address.
+        return ip.to_canonical() != ip
+            || ip.is_loopback()
+            || ip.is_unspecified()
+            || services.contains(&ip);
     }
     let name = name.trim_end_matches('.').to_ascii_lowercase();
     let mut labels = name.split('.');
@@ -175,7 +205,9 @@ fn is_ready(node: &Node) -> bool {
 fn api_servers(ctx: &Ctx) -> Vec<String> {
     let slice = ctx.cache::<EndpointSlice>().get("default", "kubernetes");
     let endpoints = slice.and_then(|slice| slice.endpoints.clone()).unwrap_or_default();
-    endpoints.into_iter().flat_map(|endpoint| endpoint.addresses).collect()
+    let published = ctx.cache::<ConfigMap>().get(serving_names::NAMESPACE, serving_names::NAME);
+    let published = published.map(|map| serving_names::all(&map)).unwrap_or_default();
+    endpoints.into_iter().flat_map(|endpoint| endpoint.addresses).chain(published).collect()
 }
 
 async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
@@ -344,6 +376,39 @@ mod tests {
         ctx.cache::<CertificateSigningRequest>().synced().await;
         let action = reconcile(ctx, Key::new("", "early")).await.expect("no error");
         assert!(matches!(action, Action::RequeueAfter(_)), "{action:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_node_gets_the_names_of_a_master_that_is_down() {
+        let api = Api::default();
+        let map = json!({"metadata": {"name": "apiserver-names", "namespace": "kube-public"},
+            "data": {"member-1": "master-1 api.example.com *.lb.example.com 10.0.0.9"}});
+        api.put("/api/v1/namespaces/kube-public/configmaps/apiserver-names", map);
+        let ctx = api.ctx(&DEF, Config::default(), &Shutdown::new());
+        ctx.cache::<ConfigMap>().synced().await;
+        for (name, address, is_own) in [
+            ("n1", "n1.example.com", true),
+            ("n1", "10.0.0.1", true),
+            ("n1", "master-2", false),
+            ("n1", "*.example.com", false),
+            ("n1", "n1.lb.example.com", false),
+            ("n1", "10.0.0.9", false),
+            ("n1", "::ffff:10.0.0.9", false),
+            ("master-1", "master-1", false),
+            ("api", "api.EXAMPLE.com.", false),
+        ] {
+            let status =
+                json!({"status": {"addresses": [{"type": "Hostname", "address": address}]}});
+            let nodes = [Arc::new(crate::testing::node(name, status))];
+            let spec = match address.parse() {
+                Ok(ip) => CertSpec { ips: vec![ip], ..of_node(name, &[], &[]) },
+                Err(_) => of_node(name, &[], &[address]),
+            };
+            let (_, request) = request(signers::KUBELET_SERVING, &spec.cn, &spec);
+            let owner =
+                owner_of_names(&request, &nodes, &api_servers(&ctx), ctx.config.service_cidr);
+            assert_eq!(owner == Names::Own, is_own, "{address}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::{
     error::Error,
     watch::Watch,
 };
+use api::node_certificates::{NODE_URI, SERVICE_PROXY};
 use k8s_openapi::{ByteString, api::certificates::v1::CertificateSigningRequest};
 use std::{sync::Arc, time::Duration};
 use stdx::csr::{Request, Usage};
@@ -37,6 +38,15 @@ fn lifetime(requested: Option<i32>, max: Duration) -> Duration {
     requested.map_or(max, |requested| requested.max(MIN_LIFETIME).min(max))
 }
 
+/// Names the requesting node in a certificate of the service proxy, so that deleting the Node revokes it.
+fn bind_to_node(request: &mut Request, requester: &str) {
+    if request.common_name == SERVICE_PROXY
+        && let Some(node) = requester.strip_prefix(signers::NODE)
+    {
+        request.uris.insert(0, format!("{NODE_URI}{node}"));
+    }
+}
+
 async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let Some(object) = ctx.cache::<CertificateSigningRequest>().get("", &key.name) else {
         return Ok(Action::AwaitChange);
@@ -54,9 +64,10 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let usages = spec.usages.clone().unwrap_or_default();
     let rejection = match Request::parse(&pem) {
         Err(error) => stdx::chain(&error),
-        Ok(request) => match signers::rejection(&spec.signer_name, &request, &usages) {
+        Ok(mut request) => match signers::rejection(&spec.signer_name, &request, &usages) {
             Some(text) => text,
             None => {
+                bind_to_node(&mut request, spec.username.as_deref().unwrap_or_default());
                 let granted: Vec<Usage> =
                     usages.iter().filter_map(|name| signers::usage(name)).collect();
                 let max = match node_recovery::requested_for(&request) {
@@ -117,6 +128,16 @@ mod tests {
         let signed = api.get(path).expect("the request")["status"].clone();
         assert_eq!(signed["conditions"].as_array().map(Vec::len), Some(1), "{signed}");
         assert!(signed["certificate"].is_string(), "{signed}");
+    }
+
+    #[test]
+    fn the_certificate_of_a_service_proxy_names_the_node_that_requested_it() {
+        let mut request = Request::parse(JBEDA).expect("a request");
+        bind_to_node(&mut request, "system:node:n1");
+        request.common_name = SERVICE_PROXY.into();
+        bind_to_node(&mut request, "admin");
+        bind_to_node(&mut request, "system:node:n2");
+        assert_eq!(request.uris, ["trireme://nodes/n2"]);
     }
 
     /// Created by `openssl req -new -subj /CN=jbeda/O=app1/O=app2`.

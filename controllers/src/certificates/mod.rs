@@ -5,6 +5,7 @@ pub(crate) mod csr_cleaner;
 pub(crate) mod csr_signing;
 pub mod node_recovery;
 pub(crate) mod pod_certificate_request_cleaner;
+pub mod serving_names;
 mod signers;
 
 use k8s_openapi::api::certificates::v1::{

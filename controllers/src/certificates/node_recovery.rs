@@ -3,11 +3,12 @@
 //! A recovery certificate is valid as long as the certificate authority. Its user may only request the client
 //! certificate of one node, and only while the Node object with its UID exists: deleting the Node revokes it.
 
+use api::node_certificates::{RECOVERY_GROUP, recovered_node};
 use k8s_openapi::api::core::v1::Node;
 use stdx::csr::Request;
 
 /// Group of all recovery certificates.
-pub const GROUP: &str = "trireme:node-recovery";
+pub const GROUP: &str = RECOVERY_GROUP;
 /// Subresource of certificate signing requests that a node must be allowed to create for its recovery certificate.
 pub const SUBRESOURCE: &str = "selfnoderecovery";
 
@@ -19,8 +20,7 @@ pub fn user(node: &Node) -> String {
 
 /// Name of the node that a user recovers; `None` for other users.
 pub(super) fn node_name(user: &str) -> Option<&str> {
-    let (name, _uid) = user.strip_prefix(GROUP)?.strip_prefix(':')?.split_once(':')?;
-    Some(name)
+    recovered_node(user).map(|(name, _)| name)
 }
 
 /// Name of the node whose recovery certificate is requested; `None` for requests with any other identity.

@@ -17,7 +17,6 @@ use super::anonymous::Anonymous;
 use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::bootstrap_tokens::BootstrapTokens;
 use super::client_certificates::ClientCertificates;
-use super::configuration::Config;
 use super::jwt::JwtTokens;
 use super::request_header::RequestHeader;
 use super::static_tokens::StaticTokens;
@@ -57,7 +56,7 @@ pub(super) fn table(
     let (proxies, clients) = (access.request_header.as_ref(), config.tls.client_ca.as_deref());
     let rows = [
         row(proxies.map(|proxies| RequestHeader::load(proxies, clients)).transpose()?),
-        row(config.tls.client_verifier()?.map(ClientCertificates::new)),
+        row(config.tls.client_verifier()?.map(|one| ClientCertificates::new(one, storage.clone()))),
         row(config.token_auth_file.as_deref().map(StaticTokens::load).transpose()?),
         row(Some(tokens.clone())),
         row(config.bootstrap_tokens.then(|| BootstrapTokens::new(storage.clone()))),
@@ -87,7 +86,7 @@ impl Authenticators {
     ) -> Result<Self, Error> {
         let rows = table(config, storage, tokens)?;
         let anonymous = Anonymous::load(&config.access)?;
-        Ok(Self { rows, anonymous, audiences: audiences(&config.access, tokens) })
+        Ok(Self { rows, anonymous, audiences: tokens.audiences().to_vec() })
     }
 
     /// Asks all rows; `None` if none recognizes the credentials.
@@ -104,14 +103,6 @@ impl Authenticators {
             true => Ok(None),
             false => Err(Refused(reasons)),
         }
-    }
-}
-
-/// Audiences of a server: as configured, or its issuers.
-pub(super) fn audiences(config: &Config, tokens: &Tokens) -> Vec<String> {
-    match config.audiences.as_slice() {
-        [] => tokens.issuers().to_vec(),
-        given => given.to_vec(),
     }
 }
 

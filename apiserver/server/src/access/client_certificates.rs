@@ -1,24 +1,56 @@
 //! Authentication by client certificate: common name, organizations, and a unique id.
+//!
+//! Certificates that are [bound to a Node](node_certificates) are valid only while it exists.
 
+use api::node_certificates;
 use async_trait::async_trait;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use std::time::Duration;
 use stdx::tls::ClientVerifier;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
+use crate::document;
 use crate::identity::UserInfo;
+use crate::storage::{self, keys};
 
 /// Kubernetes' object identifier of a user's unique id in the subject.
 const UID: &str = "1.3.6.1.4.1.57683.2";
+/// Reads of a missing Node: the service proxy starts while the agent registers it.
+const NODE_ATTEMPTS: usize = 20;
+const NODE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Authenticator for certificates of the client CA. The TLS handshake accepts any certificate.
-pub(crate) struct ClientCertificates(ClientVerifier);
+pub(crate) struct ClientCertificates {
+    verifier: ClientVerifier,
+    storage: storage::Shared,
+}
 
 impl ClientCertificates {
     /// Authenticates with the certificates that the verifier accepts.
-    pub(crate) fn new(verifier: ClientVerifier) -> Self {
-        Self(verifier)
+    pub(crate) fn new(verifier: ClientVerifier, storage: storage::Shared) -> Self {
+        Self { verifier, storage }
+    }
+
+    /// Rejects a certificate whose Node was deleted, or replaced if there is a uid.
+    async fn check_node(&self, name: &str, uid: Option<&str>) -> Result<(), String> {
+        let key = keys::object(&keys::folder("", "nodes"), "", name);
+        let is_bound = |node: &storage::Item| {
+            let real = || document::text_at(&node.value, "metadata.uid");
+            uid.is_none_or(|uid| real().is_ok_and(|real| real == uid))
+        };
+        for attempt in 1..=NODE_ATTEMPTS {
+            let got = match attempt {
+                NODE_ATTEMPTS => self.storage.get_latest(&key).await,
+                _ => self.storage.get_local(&key).await,
+            };
+            if got.map_err(|error| error.to_string())?.item.as_ref().is_some_and(is_bound) {
+                return Ok(());
+            }
+            tokio::time::sleep(NODE_RETRY_DELAY).await;
+        }
+        Err(format!("the certificate was revoked by the deletion of node {name:?}"))
     }
 }
 
@@ -29,9 +61,27 @@ impl Authenticator for ClientCertificates {
         credentials: &Credentials<'_>,
     ) -> Result<Option<Reviewed>, String> {
         let Some(certificate) = credentials.certificates.first() else { return Ok(None) };
-        self.0.verify(credentials.certificates).map_err(|error| error.to_string())?;
-        Ok(user(certificate)?.and_then(|user| credentials.accept(user)))
+        self.verifier.verify(credentials.certificates).map_err(|error| error.to_string())?;
+        let Some(user) = user(certificate)? else { return Ok(None) };
+        if let Some((node, uid)) = node_certificates::recovered_node(&user.name) {
+            Box::pin(self.check_node(node, Some(uid))).await?;
+        } else if user.name == node_certificates::SERVICE_PROXY
+            && let Some(node) = named_node(certificate)
+        {
+            Box::pin(self.check_node(&node, None)).await?;
+        }
+        Ok(credentials.accept(user))
     }
+}
+
+/// Node in the subject alternative names.
+fn named_node(certificate: &CertificateDer<'static>) -> Option<String> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let names = parsed.subject_alternative_name().ok()??;
+    names.value.general_names.iter().find_map(|name| match name {
+        GeneralName::URI(uri) => uri.strip_prefix(node_certificates::NODE_URI).map(str::to_owned),
+        _ => None,
+    })
 }
 
 /// User of a verified certificate; `None` without a common name.

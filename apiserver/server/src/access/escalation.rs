@@ -24,9 +24,27 @@ pub(crate) struct Grant<'a> {
     pub old: Option<&'a Value>,
 }
 
+/// Whether an update changes at most the fields that the garbage collector writes; upstream's `IsOnlyMutatingGCFields`.
+pub(crate) fn is_garbage_collection(new: &Value, old: Option<&Value>) -> bool {
+    let rest = |object: &Value| {
+        let mut object = object.clone();
+        for field in
+            ["ownerReferences", "finalizers", "selfLink", "managedFields", "resourceVersion"]
+        {
+            fields::remove(&mut object, &format!("/metadata/{field}"));
+        }
+        object
+    };
+    old.is_some_and(|old| rest(old) == rest(new))
+}
+
 impl Access {
     /// Rejects a write that grants permissions which the user lacks.
     pub(crate) async fn check_grant(&self, grant: &Grant<'_>) -> Result<(), Status> {
+        // Labels grant permissions too: they aggregate a ClusterRole into others.
+        if is_garbage_collection(grant.new, grant.old) {
+            return Ok(());
+        }
         match grant.resource {
             "roles" | "clusterroles" => self.check_role(grant).await,
             "rolebindings" | "clusterrolebindings" => self.check_binding(grant).await,
@@ -36,17 +54,12 @@ impl Access {
 
     async fn check_role(&self, grant: &Grant<'_>) -> Result<(), Status> {
         let Grant { user, resource, namespace, new, old } = *grant;
-        let part = |path: &str| (new.pointer(path), old.and_then(|old| old.pointer(path)));
-        let (rules, old_rules) = part("/rules");
-        let (aggregation, old_aggregation) = part("/aggregationRule");
-        if old.is_some() && rules == old_rules && aggregation == old_aggregation {
-            return Ok(());
-        }
         let name = fields::text(new, "/metadata/name");
         if self.is_allowed(user, "escalate", resource, namespace, name).await {
             return Ok(());
         }
-        let aggregates = aggregation.is_some_and(|rule| !rule.is_null());
+        let aggregates =
+            old.into_iter().chain([new]).any(|role| fields::has(role, "/aggregationRule"));
         if aggregates && !self.is_cluster_admin(user).await {
             let text = "must have cluster-admin privileges to use the aggregationRule";
             return Err(Status::forbidden(GROUP, resource, name, text));
@@ -55,12 +68,7 @@ impl Access {
     }
 
     async fn check_binding(&self, grant: &Grant<'_>) -> Result<(), Status> {
-        let Grant { user, resource, namespace, new, old } = *grant;
-        if old.is_some_and(|old| {
-            old.get("roleRef") == new.get("roleRef") && old.get("subjects") == new.get("subjects")
-        }) {
-            return Ok(());
-        }
+        let Grant { user, resource, namespace, new, .. } = *grant;
         let (kind, role) = (fields::text(new, "/roleRef/kind"), fields::text(new, "/roleRef/name"));
         let roles = if kind == "ClusterRole" { "clusterroles" } else { "roles" };
         if self.is_allowed(user, "bind", roles, namespace, role).await {

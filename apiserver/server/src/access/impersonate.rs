@@ -1,7 +1,8 @@
 //! User impersonation through `Impersonate-*` headers.
 //!
 //! Requires the verb `impersonate` on the users, groups, uids and extras, or constrained impersonation:
-//! `impersonate:<mode>` on the user and `impersonate-on:<mode>:<verb>` on the requested resource.
+//! `impersonate:<mode>` on the user and `impersonate-on:<mode>:<verb>` on the requested resource. The modes are
+//! those of upstream's `impersonation/mode.go`.
 
 use api::status::Status;
 use http::HeaderMap;
@@ -11,8 +12,8 @@ use std::fmt::Write;
 
 use super::{Access, Attributes, forbidden};
 use crate::identity::{
-    ACCOUNT_PREFIX, ANONYMOUS, AUTHENTICATED, NODE_PREFIX, UNAUTHENTICATED, UserInfo,
-    account_groups,
+    ACCOUNT_PREFIX, ANONYMOUS, AUTHENTICATED, MASTERS, NODE_PREFIX, NODES, UNAUTHENTICATED,
+    UserInfo, account_groups,
 };
 use crate::request_info::RequestInfo;
 
@@ -22,6 +23,46 @@ const UID: &str = "impersonate-uid";
 const EXTRA: &str = "impersonate-extra-";
 /// API group of TokenReview and SelfSubjectReview.
 const AUTHENTICATION: &str = "authentication.k8s.io";
+
+/// Key in `extra` with the node of a ServiceAccount token.
+const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
+
+/// Mode of constrained impersonation.
+#[derive(Clone, Copy)]
+enum Mode<'a> {
+    /// The node that the requester's Pod runs on.
+    AssociatedNode,
+    ArbitraryNode(&'a str),
+    ServiceAccount,
+    UserInfo,
+}
+
+impl<'a> Mode<'a> {
+    /// Modes that can allow an impersonation. Nodes and ServiceAccounts get their fixed groups and nothing else.
+    fn candidates(user: &UserInfo, wanted: &'a UserInfo) -> Vec<Self> {
+        let node = wanted.name.strip_prefix(NODE_PREFIX);
+        let node = node.filter(|name| api::meta::dns1123_subdomain(name).is_empty());
+        let runs_on = |node: &str| {
+            user.account().is_some() && user.extra.get(NODE_NAME).is_some_and(|own| *own == [node])
+        };
+        match node {
+            None if wanted.account().is_none() => vec![Self::UserInfo],
+            _ if *wanted != UserInfo::new(&wanted.name, &[]) => Vec::new(),
+            None => vec![Self::ServiceAccount],
+            Some(node) if runs_on(node) => vec![Self::AssociatedNode, Self::ArbitraryNode(node)],
+            Some(node) => vec![Self::ArbitraryNode(node)],
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::AssociatedNode => "associated-node",
+            Self::ArbitraryNode(_) => "arbitrary-node",
+            Self::ServiceAccount => "serviceaccount",
+            Self::UserInfo => "user-info",
+        }
+    }
+}
 
 /// Permission that impersonation requires.
 struct Permission {
@@ -38,11 +79,30 @@ impl Permission {
         Self { group, resource, subresource, namespace, name: name.to_owned() }
     }
 
+    /// Reason for which constrained impersonation never has this permission.
+    fn objection(&self) -> Option<String> {
+        let what = match (self.resource, self.name.as_str()) {
+            ("groups", MASTERS) => "the system:masters group",
+            ("groups", "") => "the empty string group",
+            ("userextras", "") => "the empty string value in extra",
+            ("userextras", _) => {
+                let errors = api::validation::domain_prefixed_path("extra.key", &self.subresource);
+                let error = errors.first()?;
+                return Some(format!(
+                    "impersonating an invalid key in extra is not allowed: {error}"
+                ));
+            }
+            _ => return None,
+        };
+        Some(format!("impersonating {what} is not allowed"))
+    }
+
     fn attributes<'a>(&'a self, verb: &'a str) -> Attributes<'a> {
         Attributes {
             verb,
             is_resource: true,
             group: self.group,
+            version: "v1",
             resource: self.resource,
             subresource: &self.subresource,
             namespace: &self.namespace,
@@ -70,24 +130,24 @@ impl Access {
                 format!("requested {} without impersonating a user name", go_syntax(&wanted));
             return Err(Status::bad_request(&text));
         }
-        let permissions = permissions(&wanted);
+        let Err(unconstrained) = self.unconstrained(&user, &wanted).await else {
+            return Ok(with_implied_groups(wanted));
+        };
         let mut refusal = None;
-        for permission in &permissions {
-            let attributes = permission.attributes("impersonate");
-            let verdict = self.decide(&user, &attributes).await;
-            if !verdict.allowed {
-                refusal = Some(forbidden(&user, &attributes, &verdict.reason));
-                break;
+        for mode in Mode::candidates(&user, &wanted) {
+            match self.constrained(&user, &wanted, mode, info).await {
+                Ok(acting) => return Ok(with_implied_groups(acting)),
+                Err(status) => refusal = refusal.or(Some(status)),
             }
         }
-        if let Some(refusal) = refusal {
-            let legacy = wanted.name.starts_with(NODE_PREFIX) || self.holds_impersonate(&user);
-            if legacy {
-                return Err(refusal);
-            }
-            self.constrained(&user, &wanted, &permissions, info).await?;
+        Err(refusal.filter(|_| !self.holds_impersonate(&user)).unwrap_or(unconstrained))
+    }
+
+    async fn unconstrained(&self, user: &UserInfo, wanted: &UserInfo) -> Result<(), Status> {
+        for permission in permissions(wanted) {
+            self.check(user, &permission.attributes("impersonate")).await?;
         }
-        Ok(with_implied_groups(wanted))
+        Ok(())
     }
 
     /// Whether a user has the verb `impersonate` on anything.
@@ -101,22 +161,30 @@ impl Access {
         &self,
         user: &UserInfo,
         wanted: &UserInfo,
-        permissions: &[Permission],
+        mode: Mode<'_>,
         info: &RequestInfo,
-    ) -> Result<(), Status> {
-        let account = wanted.account().is_some();
-        let mode = if account { "serviceaccount" } else { "user-info" };
-        let verb = format!("impersonate-on:{mode}:{}", info.verb_name());
-        let on = Attributes { verb: &verb, ..Attributes::of(info) };
-        self.check(user, &on).await?;
-        let verb = format!("impersonate:{mode}");
-        crate::audit::constraint(&verb);
-        for permission in permissions {
-            let group = if permission.resource == "serviceaccounts" { "" } else { AUTHENTICATION };
-            let attributes = Attributes { group, ..permission.attributes(&verb) };
+    ) -> Result<UserInfo, Status> {
+        let verb = format!("impersonate-on:{}:{}", mode.name(), info.verb_name());
+        self.check(user, &Attributes { verb: &verb, ..Attributes::of(info) }).await?;
+        let node = |name: &str| {
+            let permission = Permission::new(AUTHENTICATION, "nodes", name);
+            (vec![permission], UserInfo::new(&wanted.name, &[NODES]))
+        };
+        let (permissions, acting) = match mode {
+            Mode::AssociatedNode => node("*"),
+            Mode::ArbitraryNode(name) => node(name),
+            Mode::ServiceAccount | Mode::UserInfo => (permissions(wanted), wanted.clone()),
+        };
+        let verb = format!("impersonate:{}", mode.name());
+        for permission in &permissions {
+            let attributes = Attributes { group: AUTHENTICATION, ..permission.attributes(&verb) };
+            if let Some(why) = permission.objection() {
+                return Err(forbidden(user, &attributes, &why));
+            }
             self.check(user, &attributes).await?;
         }
-        Ok(())
+        crate::audit::constraint(&verb);
+        Ok(acting)
     }
 }
 
@@ -152,6 +220,9 @@ fn permissions(wanted: &UserInfo) -> Vec<Permission> {
         }
         None => permissions.push(Permission::new("", "users", &wanted.name)),
     }
+    if !wanted.uid.is_empty() {
+        permissions.push(Permission::new(AUTHENTICATION, "uids", &wanted.uid));
+    }
     permissions.extend(wanted.groups.iter().map(|group| Permission::new("", "groups", group)));
     for (key, values) in &wanted.extra {
         for value in values {
@@ -159,9 +230,6 @@ fn permissions(wanted: &UserInfo) -> Vec<Permission> {
             permission.subresource.clone_from(key);
             permissions.push(permission);
         }
-    }
-    if !wanted.uid.is_empty() {
-        permissions.push(Permission::new(AUTHENTICATION, "uids", &wanted.uid));
     }
     permissions
 }

@@ -2,8 +2,9 @@
 //! CSINode, and little else.
 //!
 //! An [index](super::pod_references) has each node's Pods and the names they refer to. PersistentVolumes behind claims are looked up per
-//! request.
+//! request. The rules are those of upstream's `node_authorizer.go`.
 
+use api::selector::Fields;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::OnceLock;
@@ -78,15 +79,18 @@ impl Nodes {
             }
             ("", "persistentvolumeclaims") if wanted.subresource == "status" => {
                 if !matches!(wanted.verb, "update" | "patch") {
-                    return because("can only update status of this type");
+                    return because("can only get/update/patch this type");
                 }
                 Some(self.related(node, wanted).await)
             }
             ("", "persistentvolumeclaims" | "persistentvolumes")
             | ("storage.k8s.io", "volumeattachments")
             | ("resource.k8s.io", "resourceclaims") => {
-                if wanted.verb != "get" || !wanted.subresource.is_empty() {
+                if wanted.verb != "get" {
                     return because("can only get individual resources of this type");
+                }
+                if !wanted.subresource.is_empty() {
+                    return because("cannot get subresource");
                 }
                 Some(self.related(node, wanted).await)
             }
@@ -94,10 +98,17 @@ impl Nodes {
                 ("create", "token") | ("get", "") if !wanted.name.is_empty() => {
                     Some(self.related(node, wanted).await)
                 }
+                ("create", _) if !wanted.name.is_empty() => {
+                    because("can only create token subresource of serviceaccount")
+                }
                 _ => because("can only create tokens for individual service accounts"),
             },
             ("coordination.k8s.io", "leases") => Some(lease(node, wanted)),
             ("storage.k8s.io", "csinodes") => Some(csi_node(node, wanted)),
+            ("resource.k8s.io", "resourceslices") => Some(self.slices(node, wanted).await),
+            ("certificates.k8s.io", "podcertificaterequests") => {
+                Some(self.pod_certificate_requests(node, wanted).await)
+            }
             ("", "nodes") => own_node(node, wanted),
             ("", "pods") => self.pods(node, wanted).await,
             _ => None,
@@ -109,8 +120,12 @@ impl Nodes {
             return Decision::Denied("No Object name found".to_owned());
         }
         let related = match wanted.resource {
-            "persistentvolumes" => self.has_volume(node, wanted.name).await,
-            "volumeattachments" => self.is_attached(node, wanted.name).await,
+            "persistentvolumes" => self.volume(node, wanted.name).await.is_some(),
+            "pods" | "podcertificaterequests" | "resourceslices" | "volumeattachments" => {
+                let Attributes { group, resource, namespace, name, .. } = *wanted;
+                let object = self.read(group, resource, namespace, name).await;
+                object.is_some_and(|object| fields::text(&object, "/spec/nodeName") == node)
+            }
             "secrets" => {
                 self.refers(node, wanted.namespace, "secrets", wanted.name).await
                     || self.has_volume_secret(node, wanted.namespace, wanted.name).await
@@ -128,15 +143,19 @@ impl Nodes {
         refs.any(|(r, n)| *r == resource && n == name)
     }
 
-    /// Whether a claim of one of the node's Pods is bound to a PersistentVolume.
-    async fn has_volume(&self, node: &str, volume: &str) -> bool {
-        self.volumes(node).await.iter().any(|name| name == volume)
+    /// Reads a PersistentVolume if it is bound to a claim of one of the node's Pods. Only its `claimRef` proves that:
+    /// a claim can name any volume.
+    async fn volume(&self, node: &str, name: &str) -> Option<Value> {
+        let volume = self.read("", "persistentvolumes", "", name).await?;
+        let claim = fields::get(&volume, "/spec/claimRef");
+        let (namespace, name) = (fields::text(claim, "/namespace"), fields::text(claim, "/name"));
+        self.refers(node, namespace, "persistentvolumeclaims", name).await.then_some(volume)
     }
 
     /// Whether the CSI driver of such a volume needs a Secret on the node.
     async fn has_volume_secret(&self, node: &str, namespace: &str, name: &str) -> bool {
         for volume in self.volumes(node).await {
-            let Some(volume) = self.read("", "persistentvolumes", "", &volume).await else {
+            let Some(volume) = self.volume(node, &volume).await else {
                 continue;
             };
             let source = volume.pointer("/spec/csi").unwrap_or(&Value::Null);
@@ -151,7 +170,7 @@ impl Nodes {
         false
     }
 
-    /// Volumes that the claims of the node's Pods are bound to.
+    /// Volumes that the claims of the node's Pods name.
     async fn volumes(&self, node: &str) -> Vec<String> {
         let mut volumes = Vec::new();
         for pod in self.pods.of(node, None).await {
@@ -164,11 +183,6 @@ impl Nodes {
             }
         }
         volumes
-    }
-
-    async fn is_attached(&self, node: &str, attachment: &str) -> bool {
-        let object = self.read("storage.k8s.io", "volumeattachments", "", attachment).await;
-        object.is_some_and(|object| fields::text(&object, "/spec/nodeName") == node)
     }
 
     async fn read(
@@ -189,26 +203,53 @@ impl Nodes {
             return None;
         }
         match wanted.verb {
-            "get" => {
-                let pod = self.read("", "pods", wanted.namespace, wanted.name).await;
-                let own = pod.is_some_and(|pod| fields::text(&pod, "/spec/nodeName") == node);
-                Some(if own { Decision::Allow(String::new()) } else { unrelated(node) })
-            }
-            "list" | "watch" => {
-                let mut terms = wanted.field_selector.split(',');
-                let own = terms.any(|term| {
-                    let value = term.trim().strip_prefix("spec.nodeName=");
-                    value.map(|value| value.strip_prefix('=').unwrap_or(value)) == Some(node)
-                });
-                if own {
-                    return Some(Decision::Allow(String::new()));
-                }
+            "list" | "watch" if selects(node, wanted) => Some(Decision::Allow(String::new())),
+            "list" | "watch" if wanted.name.is_empty() => {
                 let text = "can only list/watch pods with spec.nodeName field selector";
                 Some(Decision::Denied(text.to_owned()))
             }
+            "get" | "list" | "watch" => Some(self.related(node, wanted).await),
             _ => None,
         }
     }
+
+    async fn slices(&self, node: &str, wanted: &Attributes<'_>) -> Decision {
+        let text = match wanted.verb {
+            _ if !wanted.subresource.is_empty() => "cannot authorize ResourceSlice subresources",
+            "get" | "update" | "patch" | "delete" => return self.related(node, wanted).await,
+            "list" | "watch" | "deletecollection" if !selects(node, wanted) => {
+                "can only list/watch/deletecollection resourceslices with nodeName field selector"
+            }
+            "create" | "list" | "watch" | "deletecollection" => {
+                return Decision::Allow(String::new());
+            }
+            _ => {
+                "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, \
+                 patch, delete, deletecollection"
+            }
+        };
+        Decision::Denied(text.to_owned())
+    }
+
+    async fn pod_certificate_requests(&self, node: &str, wanted: &Attributes<'_>) -> Decision {
+        Decision::Denied(match wanted.verb {
+            _ if !wanted.subresource.is_empty() => {
+                "nodes may not access the status subresource of PodCertificateRequests".to_owned()
+            }
+            "get" => return self.related(node, wanted).await,
+            "list" | "watch" if !selects(node, wanted) => {
+                "can only list/watch podcertificaterequests with nodeName field selector".to_owned()
+            }
+            "create" | "list" | "watch" => return Decision::Allow(String::new()),
+            verb => format!("nodes may not {verb} podcertificaterequests"),
+        })
+    }
+}
+
+/// Whether the field selector limits a request to the objects of the node.
+fn selects(node: &str, wanted: &Attributes<'_>) -> bool {
+    let selector = Fields::parse(wanted.field_selector);
+    selector.is_ok_and(|all| all.exact_terms().any(|term| term == ("spec.nodeName", node)))
 }
 
 fn unrelated(node: &str) -> Decision {

@@ -111,7 +111,9 @@ impl PodsByNode {
             return None;
         }
         let namespace = fields::text(&pod, "/metadata/namespace").to_owned();
-        let pod = Arc::new(BoundPod { namespace, refs: refs(&pod) });
+        // A node writes its mirror Pods itself, so they grant it nothing.
+        let refs = if is_mirror(&pod) { Refs::new() } else { refs(&pod) };
+        let pod = Arc::new(BoundPod { namespace, refs });
         let mut state = self.state.write();
         if let Some(entry) = state.pods.get_mut(key).filter(|entry| entry.revision == item.revision)
         {
@@ -154,6 +156,11 @@ fn prefix(namespace: Option<&str>) -> Bytes {
     keys::prefix(&keys::folder("", "pods"), namespace)
 }
 
+/// Whether a Pod mirrors a static Pod of its node.
+pub(crate) fn is_mirror(pod: &Value) -> bool {
+    api::meta::annotation(pod, "kubernetes.io/config.mirror").is_some()
+}
+
 /// Collects the references of a Pod.
 pub(crate) fn refs(pod: &Value) -> Refs {
     let mut refs = Refs::new();
@@ -170,6 +177,7 @@ pub(crate) fn refs(pod: &Value) -> Refs {
         }
     }
     let claims = fields::list(pod, "/spec/resourceClaims").iter();
+    let claims = claims.chain(fields::find(pod, "/status/extendedResourceClaimStatus"));
     for claim in claims.chain(fields::list(pod, "/status/resourceClaimStatuses")) {
         refs.insert(("resourceclaims", fields::text(claim, "/resourceClaimName").to_owned()));
     }
@@ -184,6 +192,7 @@ fn collect_refs(value: &Value, refs: &mut Refs) {
             for (key, value) in map {
                 let resource = match key.as_str() {
                     "secret"
+                    | "azureFile"
                     | "secretRef"
                     | "secretKeyRef"
                     | "imagePullSecrets"

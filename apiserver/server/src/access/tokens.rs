@@ -1,9 +1,15 @@
 //! ServiceAccount tokens: JWTs signed with this cluster's keys, bound to a ServiceAccount and optionally to a Pod,
 //! Secret or Node. A token is invalid once one of these objects is deleted.
 //!
+//! The [legacy] tokens that upstream writes into Secrets are accepted, but not issued.
+//!
 //! Verified tokens are cached for [`CACHE_TTL`], because verification takes a signature check and up to three reads.
 
+mod legacy;
+
 use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, Validation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,8 +29,12 @@ use crate::storage::{self, keys};
 
 /// Time for which a verified token is cached.
 const CACHE_TTL: Duration = Duration::from_secs(10);
-/// Seconds after an object's deletion timestamp for which tokens bound to it stay valid.
-const DELETION_LEEWAY: i64 = 60;
+/// Seconds by which clocks may differ: for the validity of a token, and the deletion of objects that it is bound to.
+const LEEWAY: i64 = 60;
+/// Requested lifetime of a Pod's default token. The odd value tells it from explicitly projected tokens, as upstream.
+pub(crate) const POD_TOKEN_SECONDS: i64 = 3607;
+/// Real lifetime of that token, for programs that read it only once.
+const EXTENDED_SECONDS: i64 = 365 * 24 * 3600;
 
 /// The claim `kubernetes.io`: objects that the token is bound to.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -41,6 +51,9 @@ pub(crate) struct Private {
     pub secret: Option<Ref>,
     #[serde(default)]
     pub serviceaccount: Ref,
+    /// Requested expiry of an extended token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warnafter: Option<i64>,
 }
 
 /// Reference to an object by name and uid.
@@ -108,6 +121,10 @@ pub(crate) struct Grant {
 pub(crate) struct Tokens {
     /// Accepted issuers; the first one is in the tokens of this server.
     issuers: Vec<String>,
+    /// Audiences of this server.
+    audiences: Vec<String>,
+    /// Whether the default tokens of Pods are extended.
+    extends: bool,
     signing: Option<(EncodingKey, Algorithm, String)>,
     keys: Vec<Key>,
     storage: storage::Shared,
@@ -133,7 +150,18 @@ impl Tokens {
         }
         let mut issuers = vec![config.issuer.clone()];
         issuers.extend(config.access.further_issuers.iter().cloned());
-        Ok(Self { issuers, signing, keys: all, storage, cache: Cache::default() })
+        let given = &config.access.audiences;
+        let audiences = if given.is_empty() { issuers.clone() } else { given.clone() };
+        let extends = config.extend_token_expiration;
+        Ok(Self {
+            issuers,
+            audiences,
+            extends,
+            signing,
+            keys: all,
+            storage,
+            cache: Cache::default(),
+        })
     }
 
     /// Issuer of this server's tokens.
@@ -144,6 +172,11 @@ impl Tokens {
     /// Accepted issuers.
     pub(crate) fn issuers(&self) -> &[String] {
         &self.issuers
+    }
+
+    /// Audiences of this server: as configured, or its issuers.
+    pub(super) fn audiences(&self) -> &[String] {
+        &self.audiences
     }
 
     /// JSON Web Key Set with the public keys.
@@ -171,17 +204,22 @@ impl Tokens {
         names
     }
 
-    /// Issues a token; returns it with its expiry in seconds since 1970.
+    /// Issues a token; returns it with the requested expiry in seconds since 1970.
     pub(crate) fn issue(&self, grant: Grant) -> Result<(String, i64), String> {
         let Some((key, algorithm, id)) = &self.signing else {
             return Err("this server has no key to sign tokens with".to_owned());
         };
         let now = jiff::Timestamp::now().as_second();
-        let Grant { private, audiences, seconds } = grant;
+        let Grant { mut private, audiences, seconds } = grant;
         let exp = now + seconds;
+        let is_extended = self.extends
+            && seconds == POD_TOKEN_SECONDS
+            && private.pod.is_some()
+            && audiences.iter().all(|audience| self.audiences.contains(audience));
+        private.warnafter = is_extended.then_some(exp);
         let claims = Claims {
             aud: Audience::Many(audiences),
-            exp,
+            exp: if is_extended { now + EXTENDED_SECONDS } else { exp },
             iat: now,
             iss: self.issuer().to_owned(),
             jti: uuid::Uuid::new_v4().to_string(),
@@ -195,19 +233,25 @@ impl Tokens {
     }
 
     async fn examine(&self, token: &str, wanted: &[String]) -> Result<Option<Reviewed>, String> {
-        let Some(claims) = self.verify(token) else { return Ok(None) };
-        let has = claims.aud.list();
+        let Some(payload) = self.verify(token) else { return Ok(None) };
+        let claims = Claims::deserialize(&payload).map_err(|error| error.to_string())?;
+        let is_legacy = claims.iss == legacy::ISSUER && claims.aud.list().is_empty();
+        let has = if is_legacy { self.audiences() } else { claims.aud.list() };
         let both: Vec<String> = wanted.iter().filter(|a| has.contains(a)).cloned().collect();
         if both.is_empty() {
             return Err(format!(
                 "token audiences {has:?} is invalid for the target audiences {wanted:?}"
             ));
         }
+        if is_legacy {
+            let user = legacy::user(&self.storage, token, &payload).await?;
+            return Ok(Some(Reviewed { user, audiences: both }));
+        }
         let now = jiff::Timestamp::now().as_second();
-        if now >= claims.exp {
+        if now - LEEWAY > claims.exp {
             return Err("service account token has expired".to_owned());
         }
-        if now < claims.nbf {
+        if now + LEEWAY < claims.nbf {
             return Err("service account token is not valid yet".to_owned());
         }
         let mut uid = self.check_objects(&claims, now).await;
@@ -220,21 +264,22 @@ impl Tokens {
     }
 
     /// Verifies signature and issuer; `None` for tokens of others.
-    fn verify(&self, token: &str) -> Option<Claims> {
+    fn verify(&self, token: &str) -> Option<Value> {
         let header = jsonwebtoken::decode_header(token).ok()?;
-        let candidates = self.keys.iter().filter(|key| {
-            key.algorithm == header.alg && header.kid.as_ref().is_none_or(|kid| *kid == key.id)
-        });
-        for key in candidates {
+        let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+        let unverified: Value = serde_json::from_slice(&payload).ok()?;
+        let issuer = fields::text(&unverified, "iss");
+        if issuer != legacy::ISSUER && !self.issuers.iter().any(|own| own == issuer) {
+            return None;
+        }
+        // Not by `kid`: upstream derives another id from the same key.
+        for key in self.keys.iter().filter(|key| key.algorithm == header.alg) {
             let mut validation = Validation::new(key.algorithm);
             validation.validate_exp = false;
             validation.validate_nbf = false;
             validation.validate_aud = false;
             validation.required_spec_claims.clear();
-            let decoded = jsonwebtoken::decode::<Claims>(token, &key.decoding, &validation);
-            if let Ok(decoded) = decoded
-                && self.issuers.contains(&decoded.claims.iss)
-            {
+            if let Ok(decoded) = jsonwebtoken::decode::<Value>(token, &key.decoding, &validation) {
                 return Some(decoded.claims);
             }
         }
@@ -244,7 +289,7 @@ impl Tokens {
     /// Checks that the ServiceAccount and the bound objects still exist with the same uids. Returns the account's
     /// uid.
     async fn check_objects(&self, claims: &Claims, now: i64) -> Result<String, String> {
-        let Private { namespace, node, pod, secret, serviceaccount } = &claims.private;
+        let Private { namespace, node, pod, secret, serviceaccount, .. } = &claims.private;
         let gone = || "service account token has been invalidated".to_owned();
         let account = self.read("serviceaccounts", namespace, &serviceaccount.name).await?;
         let Some(account) = account else {
@@ -308,7 +353,7 @@ impl Authenticator for Arc<Tokens> {
 /// Whether an object's deletion timestamp is so old that its tokens are invalid.
 fn ended(object: &Value, now: i64) -> bool {
     let at = fields::text(object, "/metadata/deletionTimestamp");
-    at.parse::<jiff::Timestamp>().is_ok_and(|at| at.as_second() + DELETION_LEEWAY < now)
+    at.parse::<jiff::Timestamp>().is_ok_and(|at| at.as_second() + LEEWAY < now)
 }
 
 /// User of a verified token.

@@ -19,22 +19,38 @@ impl Plugin for CertificateApproval {
     fn handles(&self, review: &Review<'_>) -> bool {
         review.operation == Operation::Update
             && review.is_resource(GROUP, PLURAL)
-            && matches!(review.subresource(), Subresource::Approval | Subresource::Status)
+            && *review.subresource() == Subresource::Approval
     }
 
+    async fn validate(&self, review: &Review<'_>, _: Option<&Value>) -> Result<(), Status> {
+        require(review, "approve").await
+    }
+}
+
+pub(super) struct CertificateSigning;
+
+#[async_trait]
+impl Plugin for CertificateSigning {
+    fn handles(&self, review: &Review<'_>) -> bool {
+        review.is_resource(GROUP, PLURAL) && *review.subresource() == Subresource::Status
+    }
+
+    /// Conditions count too: `Failed` ends a request for good.
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
         let (Some(new), Some(old)) = (object, review.old) else { return Ok(()) };
-        let approves = *review.subresource() == Subresource::Approval;
-        let changed = |path: &str| new.pointer(path) != old.pointer(path);
-        if !approves && !changed("/status/certificate") {
+        let is_same = |path: &str| new.pointer(path) == old.pointer(path);
+        if is_same("/status/certificate") && is_same("/status/conditions") {
             return Ok(());
         }
-        let (verb, what) = if approves { ("approve", "approve") } else { ("sign", "sign") };
-        let signer = fields::text(old, "/spec/signerName");
-        if signers::is_allowed(&review.call.server.access, &review.call.user, verb, signer).await {
-            return Ok(());
-        }
-        let why = format!("user not permitted to {what} requests with signerName {signer:?}");
-        Err(review.forbidden(Some(new), &why))
+        require(review, "sign").await
     }
+}
+
+async fn require(review: &Review<'_>, verb: &str) -> Result<(), Status> {
+    let signer = review.old.map_or("", |old| fields::text(old, "/spec/signerName"));
+    if signers::is_allowed(&review.call.server.access, &review.call.user, verb, signer).await {
+        return Ok(());
+    }
+    let why = format!("user not permitted to {verb} requests with signerName {signer:?}");
+    Err(review.forbidden(review.old, &why))
 }

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use x509_parser::certification_request::X509CertificationRequest;
-use x509_parser::prelude::FromDer;
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer};
 
 use super::{Plugin, Review};
 use crate::fields;
@@ -28,11 +28,10 @@ impl Plugin for CertificateSubjectRestriction {
         if fields::text(request, "/spec/signerName") != SIGNER {
             return Ok(());
         }
-        let asked = STANDARD.decode(fields::text(request, "/spec/request")).unwrap_or_default();
-        let Some(groups) = organizations(&asked) else {
+        let Some(subject) = Subject::of(request) else {
             return Err(review.forbidden(Some(request), "unable to parse CSR"));
         };
-        if groups.iter().any(|group| group == MASTERS) {
+        if subject.organizations.iter().any(|group| group == MASTERS) {
             let why = format!("use of {SIGNER} signer with {MASTERS} group is not allowed");
             return Err(review.forbidden(Some(request), &why));
         }
@@ -40,11 +39,23 @@ impl Plugin for CertificateSubjectRestriction {
     }
 }
 
-/// Organizations in the subject of a PEM certificate request.
-fn organizations(text: &[u8]) -> Option<Vec<String>> {
-    let (_, pem) = x509_parser::pem::parse_x509_pem(text).ok()?;
-    let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
-    let subject = &request.certification_request_info.subject;
-    let names = subject.iter_organization().map(|name| name.as_str().map(str::to_owned));
-    names.collect::<Result<_, _>>().ok()
+/// Subject of a requested certificate.
+pub(super) struct Subject {
+    /// The last one, as in authentication.
+    pub common_name: String,
+    organizations: Vec<String>,
+}
+
+impl Subject {
+    /// Reads the subject of a CertificateSigningRequest.
+    pub(super) fn of(object: &Value) -> Option<Self> {
+        let pem = STANDARD.decode(fields::text(object, "/spec/request")).ok()?;
+        let (_, pem) = x509_parser::pem::parse_x509_pem(&pem).ok()?;
+        let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
+        let subject = &request.certification_request_info.subject;
+        let text = |name: &AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
+        let common_name = subject.iter_common_name().last().and_then(text).unwrap_or_default();
+        let organizations = subject.iter_organization().map(text).collect::<Option<_>>()?;
+        Some(Self { common_name, organizations })
+    }
 }

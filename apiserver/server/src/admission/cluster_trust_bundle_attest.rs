@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Review};
+use crate::access::escalation::is_garbage_collection;
 use crate::access::signers;
 use crate::fields;
 
@@ -19,7 +20,8 @@ impl Plugin for ClusterTrustBundleAttest {
 
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
         let Some(bundle) = object else { return Ok(()) };
-        let same = review.old.is_some_and(|old| old.get("spec") == bundle.get("spec"));
+        // Labels need the permission too: Pods select their bundles by them.
+        let same = is_garbage_collection(bundle, review.old);
         let signer = fields::text(bundle, "/spec/signerName");
         let (access, user) = (&review.call.server.access, &review.call.user);
         if signer.is_empty() || same || signers::is_allowed(access, user, "attest", signer).await {

@@ -1,5 +1,5 @@
-//! Adds tolerations for the taints `not-ready` and `unreachable` to Pods, so that they are evicted after five minutes
-//! unless they have their own.
+//! Adds tolerations for the taints `not-ready` and `unreachable` to Pods, so that they are evicted after five minutes,
+//! or the configured time, unless they have their own.
 
 use api::status::Status;
 use async_trait::async_trait;
@@ -9,8 +9,6 @@ use super::{Operation, Plugin, Review};
 use crate::fields;
 
 const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// Seconds for which the taints are tolerated.
-const TOLERATION_SECONDS: i64 = 300;
 
 pub(super) struct DefaultTolerationSeconds;
 
@@ -20,16 +18,20 @@ impl Plugin for DefaultTolerationSeconds {
         review.is("", "pods") && review.operation != Operation::Delete
     }
 
-    async fn mutate(&self, _review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
+    async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
         if let Some(pod) = object {
-            complete(pod);
+            let config = &review.call.server.config;
+            complete(
+                pod,
+                [config.not_ready_toleration_seconds, config.unreachable_toleration_seconds],
+            );
         }
         Ok(())
     }
 }
 
-fn complete(pod: &mut Value) {
-    for key in TAINTS {
+fn complete(pod: &mut Value, seconds: [i64; 2]) {
+    for (key, seconds) in TAINTS.into_iter().zip(seconds) {
         let tolerates = |toleration: &Value| {
             let own = fields::text(toleration, "/key");
             (own.is_empty() || own == key)
@@ -37,7 +39,7 @@ fn complete(pod: &mut Value) {
         };
         if !fields::list(pod, "/spec/tolerations").iter().any(tolerates) {
             let toleration = json!({"key": key, "operator": "Exists", "effect": "NoExecute",
-                "tolerationSeconds": TOLERATION_SECONDS});
+                "tolerationSeconds": seconds});
             fields::push(pod, "/spec/tolerations", toleration);
         }
     }
@@ -52,12 +54,13 @@ mod tests {
         let mut pod = json!({"spec": {"tolerations": [
             {"key": TAINTS[1], "operator": "Exists"},
             {"key": TAINTS[0], "operator": "Exists", "effect": "NoSchedule"}]}});
-        complete(&mut pod);
+        complete(&mut pod, [10, 20]);
         let tolerations = fields::list(&pod, "/spec/tolerations");
         assert_eq!(tolerations.len(), 3);
         assert_eq!(tolerations[2]["key"], TAINTS[0]);
+        assert_eq!(tolerations[2]["tolerationSeconds"], 10);
         let mut all = json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
-        complete(&mut all);
+        complete(&mut all, [10, 20]);
         assert_eq!(fields::list(&all, "/spec/tolerations").len(), 1);
     }
 }

@@ -11,6 +11,7 @@ mod certificate_approval;
 mod certificate_subject_restriction;
 mod cluster_trust_bundle_attest;
 mod conditions;
+pub(crate) mod configuration;
 mod default_ingress_class;
 mod default_storage_class;
 mod default_toleration_seconds;
@@ -132,6 +133,7 @@ pub(crate) const PLUGINS: &[(&str, &dyn Plugin)] = &[
     ("PersistentVolumeClaimResize", &persistent_volume_claim_resize::PersistentVolumeClaimResize),
     ("RuntimeClass", &runtime_class::RuntimeClass),
     ("CertificateApproval", &certificate_approval::CertificateApproval),
+    ("CertificateSigning", &certificate_approval::CertificateSigning),
     ("ClusterTrustBundleAttest", &cluster_trust_bundle_attest::ClusterTrustBundleAttest),
     (
         "CertificateSubjectRestriction",

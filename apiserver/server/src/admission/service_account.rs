@@ -10,8 +10,11 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Operation, Plugin, Review, lookup};
+use super::{Plugin, Review, lookup};
+use crate::access::pod_references::is_mirror;
+use crate::access::tokens::POD_TOKEN_SECONDS;
 use crate::fields;
+use crate::request_info::Subresource;
 
 /// Mount path of the token volume.
 const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -19,10 +22,6 @@ const MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const VOLUME_PREFIX: &str = "kube-api-access-";
 /// Characters of generated names.
 const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-/// Lifetime of the token. The odd value tells it from explicitly projected tokens, as upstream.
-const TOKEN_SECONDS: i64 = 3607;
-/// Annotation of mirror Pods.
-const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
 /// Annotation of accounts that limits their Pods to listed secrets.
 const ENFORCE_MOUNTABLE_SECRETS: &str =
     "/metadata/annotations/kubernetes.io~1enforce-mountable-secrets";
@@ -34,12 +33,12 @@ pub(super) struct ServiceAccount;
 #[async_trait]
 impl Plugin for ServiceAccount {
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.creates("", "pods")
+        review.creates("", "pods") || *review.subresource() == Subresource::EphemeralContainers
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
-        let Some(pod) = object else { return Ok(()) };
-        if fields::has(pod, MIRROR) {
+        let Some(pod) = object.filter(|_| review.old.is_none()) else { return Ok(()) };
+        if is_mirror(pod) {
             return check_mirror(review, pod);
         }
         if fields::text(pod, "/spec/serviceAccountName").is_empty() {
@@ -59,23 +58,35 @@ impl Plugin for ServiceAccount {
         if fields::list(pod, "/spec/imagePullSecrets").is_empty() && !secrets.is_empty() {
             fields::set(pod, "/spec/imagePullSecrets", secrets.to_vec());
         }
-        match unlisted(pod, &account) {
-            Some((reference, what)) => {
-                let why =
-                    format!("{reference} is not allowed because service account {name} does not");
-                Err(review.forbidden(Some(pod), &format!("{why} reference that {what}")))
-            }
-            None => Ok(()),
-        }
+        check_secrets(review, pod, &account)
     }
 
+    /// Checks a new Pod again, as later plugins may have changed it, and ephemeral containers.
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
-        debug_assert_eq!(review.operation, Operation::Create, "accounts matter to new Pods only");
-        match object {
-            Some(pod) if fields::has(pod, MIRROR) => check_mirror(review, pod),
-            _ => Ok(()),
+        let Some(pod) = object else { return Ok(()) };
+        if is_mirror(pod) {
+            return check_mirror(review, pod);
         }
+        let name = fields::text(pod, "/spec/serviceAccountName");
+        if name.is_empty() {
+            let (namespace, name) = (review.call.namespace(), review.name(object));
+            let why = format!("no service account specified for pod {namespace}/{name}");
+            return Err(review.forbidden(object, &why));
+        }
+        let account = find_account(review, pod, name).await?;
+        if review.old.is_none() {
+            return check_secrets(review, pod, &account);
+        }
+        let added = json!({"spec": {"ephemeralContainers": pod["spec"]["ephemeralContainers"]}});
+        check_secrets(review, &added, &account)
     }
+}
+
+fn check_secrets(review: &Review<'_>, pod: &Value, account: &Value) -> Result<(), Status> {
+    let Some((reference, what)) = unlisted(pod, account) else { return Ok(()) };
+    let name = api::meta::name(account);
+    let why = format!("{reference} is not allowed because service account {name} does not");
+    Err(review.forbidden(Some(pod), &format!("{why} reference that {what}")))
 }
 
 /// Reads the ServiceAccount of a Pod and waits for the default one.
@@ -118,7 +129,7 @@ fn check_mirror(review: &Review<'_>, pod: &Value) -> Result<(), Status> {
 
 /// Finds a secret that the Pod uses and the account doesn't list: the reference to it, and its noun in the error.
 fn unlisted(pod: &Value, account: &Value) -> Option<(String, &'static str)> {
-    if fields::text(account, ENFORCE_MOUNTABLE_SECRETS) != "true" {
+    if api::go_text::parse_bool(fields::text(account, ENFORCE_MOUNTABLE_SECRETS)) != Some(true) {
         return None;
     }
     let names = |path: &str| -> Vec<&str> {
@@ -195,7 +206,7 @@ fn mount(pod: &mut Value) {
 
 fn volume(name: &str) -> Value {
     json!({"name": name, "projected": {"defaultMode": 0o644, "sources": [
-        {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
+        {"serviceAccountToken": {"expirationSeconds": POD_TOKEN_SECONDS, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt",
             "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [{"path": "namespace",

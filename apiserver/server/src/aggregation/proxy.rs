@@ -32,7 +32,14 @@ pub(crate) async fn serve(
     identify(&mut parts.headers, &user);
     let target = parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
     let host = service.backend.authority();
-    pass(to, Passed { parts, body, target, host }).await
+    let response = pass(to, Passed { parts, body, target, host }).await?;
+    let redirects = response.status().is_redirection()
+        && response.headers().contains_key(http::header::LOCATION);
+    if redirects && server.config.reject_aggregated_redirects {
+        let text = "the backend attempted to redirect this request, which is not permitted";
+        return Err(Status::new(502, "", text));
+    }
+    Ok(response)
 }
 
 /// Replaces the identity headers by those of the authenticated user.

@@ -38,6 +38,7 @@ pub(super) fn serve(request: &Request, parts: &[&str]) -> Response<Body> {
     if !known {
         return unknown_path();
     }
+    let config = &request.server.config.runtime_config;
     if root
         && get
         && let Some(encoding) = aggregated(request)
@@ -47,6 +48,8 @@ pub(super) fn serve(request: &Request, parts: &[&str]) -> Response<Body> {
             "api" => api::discovery::api(),
             _ => kinds.aggregated_discovery(),
         };
+        let filtered = config.disables_any().then(|| config.filter(document.clone())).flatten();
+        let document = filtered.as_ref().unwrap_or(document);
         let others = aggregation::documents::aggregated(&request.server.aggregation);
         if parts[0] == "api" || others.is_empty() {
             return aggregated_answer(request, document, encoding);
@@ -57,7 +60,7 @@ pub(super) fn serve(request: &Request, parts: &[&str]) -> Response<Body> {
         }
         return aggregated_answer(request, &document, encoding);
     }
-    let Some(document) = document(request, parts) else {
+    let Some(document) = document(request, parts).and_then(|all| config.filter(all)) else {
         // As upstream, the error for an unknown version of a custom resource's group is plain text.
         let custom =
             matches!(*parts, ["apis", group, ..] if api::discovery::group(group).is_none());

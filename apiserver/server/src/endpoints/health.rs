@@ -163,7 +163,7 @@ async fn examine(server: &Server, condition: Condition) -> Result<(), String> {
         Condition::Encryption => return server.encryption.check().await,
         Condition::Synced => server.access.rbac.ready(),
         Condition::Bootstrapped => server.health.bootstrapped.load(Ordering::Acquire),
-        Condition::NotShuttingDown => !server.shutdown.is_triggered(),
+        Condition::NotShuttingDown => !server.withdrawn.is_triggered(),
     };
     if holds { Ok(()) } else { Err("not finished".to_owned()) }
 }

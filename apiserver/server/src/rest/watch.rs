@@ -178,7 +178,10 @@ impl Session {
         predicate: Predicate,
         watch: Option<Box<dyn Watch>>,
     ) -> Self {
-        let random = || 1800 + rand::rng().random_range(0..1800);
+        let random = || match u64::from(call.server.config.min_watch_seconds) {
+            0 => u64::from(u32::MAX),
+            least => rand::rng().random_range(least..2 * least),
+        };
         let seconds = options.timeout_seconds.filter(|s| *s > 0).unwrap_or_else(random);
         let now = Instant::now();
         let shared = Arc::clone(&call.server.shared_events);

@@ -19,8 +19,6 @@ use crate::storage::keys;
 
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Node address types in the order of preference.
-const ADDRESS_TYPES: [&str; 3] = ["InternalIP", "ExternalIP", "Hostname"];
 /// Default port of agents.
 const DEFAULT_PORT: u64 = 10_250;
 
@@ -43,7 +41,7 @@ impl Agents {
         let item = item.ok_or_else(|| Status::not_found("", "nodes", node))?;
         let node_object = document::decode(&item.value, item.revision)
             .map_err(|error| Status::internal(&error.to_string()))?;
-        address_of(&node_object).ok_or_else(|| {
+        address_of(&node_object, &server.config.agent_address_types).ok_or_else(|| {
             let known = fields::list(&node_object, "/status/addresses").iter().map(|one| {
                 format!("{{{} {}}}", fields::text(one, "/type"), fields::text(one, "/address"))
             });
@@ -102,10 +100,10 @@ fn client_tls(server: &Server) -> ClientTls {
 }
 
 /// Address of the agent in a Node's status.
-fn address_of(node: &Value) -> Option<Address> {
+fn address_of(node: &Value, types: &[String]) -> Option<Address> {
     let all = fields::list(node, "/status/addresses");
-    let of = |kind: &&str| all.iter().find(|one| fields::text(one, "/type") == *kind);
-    let found = ADDRESS_TYPES.iter().find_map(of)?;
+    let of = |kind: &String| all.iter().find(|one| fields::text(one, "/type") == *kind);
+    let found = types.iter().find_map(of)?;
     let port = node.pointer("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);
     let port = port.filter(|port| *port != 0).unwrap_or(DEFAULT_PORT);
     Some(Address {
@@ -125,7 +123,9 @@ mod tests {
             {"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": "10.0.0.1"}],
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 1234}}}});
         let wanted = Address { host: "10.0.0.1".into(), port: 1234 };
-        assert_eq!(address_of(&node), Some(wanted));
-        assert_eq!(address_of(&json!({})), None);
+        let types = ["InternalIP", "Hostname"].map(str::to_owned);
+        assert_eq!(address_of(&node, &types), Some(wanted));
+        assert_eq!(address_of(&node, &types[1..]).expect("an address").host, "n");
+        assert_eq!(address_of(&json!({}), &types), None);
     }
 }

@@ -1,11 +1,46 @@
 //! Authentication with bootstrap tokens and client certificates.
 
+mod impersonation;
+mod nodes;
+#[path = "settings.rs"]
+mod settings;
+mod tokens;
+
 use super::*;
 use api::bootstrap_token::{AUTHENTICATION, Record};
 use jiff::{SignedDuration, Timestamp};
 use rustls_pki_types::CertificateDer;
 use stdx::pki::{Authority, CertSpec};
 use stdx::serve::PeerInfo;
+
+impl Rig {
+    /// Gives a user verbs on resources of a group, in the whole cluster.
+    pub(super) async fn allow(&self, user: &str, verbs: &[&str], group: &str, resources: &[&str]) {
+        let rbac = "/apis/rbac.authorization.k8s.io/v1";
+        let rules = json!([{"verbs": verbs, "apiGroups": [group], "resources": resources}]);
+        let name = uuid::Uuid::new_v4().to_string();
+        self.create(
+            &format!("{rbac}/clusterroles"),
+            json!({"metadata": {"name": name}, "rules": rules}),
+        )
+        .await;
+        let binding = json!({"metadata": {"name": name}, "subjects": [{"kind": "User", "name": user}],
+            "roleRef": {"kind": "ClusterRole", "name": name}});
+        self.create(&format!("{rbac}/clusterrolebindings"), binding).await;
+        let (user, resource) = (crate::identity::UserInfo::new(user, &[]), resources[0]);
+        let wanted = crate::access::Attributes {
+            verb: verbs[0],
+            is_resource: true,
+            group,
+            resource,
+            ..Default::default()
+        };
+        until("the binding has an effect", || async {
+            self.server.access.decide(&user, &wanted).await.allowed
+        })
+        .await;
+    }
+}
 
 /// Creates a bootstrap token that expires in so many seconds.
 pub(super) async fn token(rig: &Rig, seconds: i64) -> String {

@@ -3,18 +3,22 @@
 //! The [node authorizer](crate::access::node) has already limited the resources; this plugin limits objects and
 //! fields.
 
+mod certificate_signing_request;
 mod claim;
 mod node;
 mod pod;
 mod pod_certificate_request;
 mod token;
 
+use api::node_certificates;
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Review};
+use crate::access::Attributes;
 use crate::fields;
+use crate::identity::{NODE_PREFIX, NODES};
 use crate::request_info::Subresource;
 
 /// Namespace of the nodes' Leases.
@@ -25,12 +29,21 @@ pub(super) struct NodeRestriction;
 #[async_trait]
 impl Plugin for NodeRestriction {
     fn handles(&self, review: &Review<'_>) -> bool {
-        review.call.user.node().is_some()
+        let user = &review.call.user;
+        (user.name.starts_with(NODE_PREFIX) && user.is_in(NODES))
+            || node_certificates::recovered_node(&user.name).is_some()
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
-        let Some(node) = review.call.user.node() else { return Ok(()) };
-        let object = object.as_deref();
+        let (user, object) = (&review.call.user, object.as_deref());
+        if let Some((node, _)) = node_certificates::recovered_node(&user.name) {
+            let result = certificate_signing_request::check_recovery(review, node, object);
+            return result.map_err(|why| review.forbidden(object, &why));
+        }
+        let Some(node) = user.node() else {
+            let why = format!("could not determine node from user {:?}", user.name);
+            return Err(review.forbidden(object, &why));
+        };
         let resource = &review.call.kind.resource;
         let result = match (resource.group, resource.plural, review.subresource()) {
             ("", "pods", Subresource::Eviction) => pod::check_eviction(review, node).await?,
@@ -43,6 +56,9 @@ impl Plugin for NodeRestriction {
             ("certificates.k8s.io", "podcertificaterequests", _) => {
                 pod_certificate_request::check(review, node, object).await?
             }
+            ("certificates.k8s.io", "certificatesigningrequests", _) => {
+                certificate_signing_request::check(review, node, object)
+            }
             ("coordination.k8s.io", "leases", _) => lease(review, node, object),
             ("storage.k8s.io", "csinodes", _) => csi_node(review, node, object),
             ("resource.k8s.io", "resourceslices", _) => slice(review, node, object),
@@ -50,6 +66,15 @@ impl Plugin for NodeRestriction {
         };
         result.map_err(|why| review.forbidden(object.or(review.old), &why))
     }
+}
+
+/// Whether the node may request a credential for a ServiceAccount that its Pod doesn't ask for. The audience or signer
+/// takes the place of the resource.
+async fn is_granted(review: &Review<'_>, verb: &str, resource: &str, account: &str) -> bool {
+    let call = review.call;
+    let wanted =
+        Attributes { verb, resource, subresource: "", name: account, ..Attributes::of(&call.info) };
+    call.server.access.decide(&call.user, &wanted).await.allowed
 }
 
 fn lease(review: &Review<'_>, node: &str, object: Option<&Value>) -> Result<(), String> {
@@ -76,6 +101,6 @@ fn slice(review: &Review<'_>, node: &str, object: Option<&Value>) -> Result<(), 
     if review.operation == Operation::Update || fields::text(slice, "/spec/nodeName") == node {
         return Ok(());
     }
-    Err("can only create/delete ResourceSlice with the same NodeName as the requesting node"
-        .to_owned())
+    let verb = review.operation.name().to_lowercase();
+    Err(format!("can only {verb} ResourceSlice with the same NodeName as the requesting node"))
 }

@@ -42,7 +42,7 @@ pub(super) fn check(review: &Review<'_>, node: &str, object: Option<&Value>) -> 
                 ));
             }
             let set = labels(new).into_iter().map(|(key, _)| key).collect();
-            forbidden(set, node, "set the following labels")
+            forbidden(set, &format!("node {node:?} is not allowed to set the following labels"))
         }
         (Operation::Update, Some(old)) => {
             if config(new).is_some() && config(new) != config(old) {
@@ -60,7 +60,7 @@ pub(super) fn check(review: &Review<'_>, node: &str, object: Option<&Value>) -> 
             }
             let (before, after) = (labels(old), labels(new));
             let changed = before.symmetric_difference(&after).map(|(key, _)| key.clone());
-            forbidden(changed.collect(), node, "modify labels")
+            forbidden(changed.collect(), "is not allowed to modify labels")
         }
         _ => Ok(()),
     }
@@ -72,13 +72,13 @@ fn labels(node: &Value) -> BTreeSet<(String, String)> {
     labels.into_iter().flatten().map(|(key, value)| (key.clone(), text(value))).collect()
 }
 
-fn forbidden(changed: BTreeSet<String>, node: &str, what: &str) -> Result<(), String> {
+fn forbidden(changed: BTreeSet<String>, why: &str) -> Result<(), String> {
     let bad: Vec<&str> =
         changed.iter().map(String::as_str).filter(|key| is_restricted(key)).collect();
     if bad.is_empty() {
         return Ok(());
     }
-    Err(format!("node {node:?} is not allowed to {what}: {}", bad.join(", ")))
+    Err(format!("{why}: {}", bad.join(", ")))
 }
 
 /// Whether a node agent can't set a label.

@@ -4,12 +4,31 @@
 use api::status::Status;
 use serde_json::Value;
 
+use crate::access::pod_references::{is_mirror, refs};
 use crate::admission::{Operation, Review, lookup};
 use crate::fields;
 use crate::request_info::Subresource;
 
-/// Annotation of mirror Pods.
-const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
+/// Types of volumes, and of sources of projected ones, that refer to API objects, as in upstream's
+/// `HasAPIObjectReference`.
+const VOLUME_REFERENCES: [(&str, &str); 10] = [
+    ("azureFile", "secrets (via azureFile volumes)"),
+    ("clusterTrustBundle", "clustertrustbundles"),
+    ("configMap", "configmaps"),
+    ("csi", "csidrivers (via CSI volumes)"),
+    ("ephemeral", "persistentvolumeclaims (via ephemeral volumes)"),
+    ("glusterfs", "endpoints (via glusterFS volumes)"),
+    ("persistentVolumeClaim", "persistentvolumeclaims"),
+    ("podCertificate", "podcertificates"),
+    ("secret", "secrets"),
+    ("serviceAccountToken", "serviceaccounts (via projected volumes)"),
+];
+/// Parts of a Pod's status that name ResourceClaims, and so give the node access to them.
+const CLAIM_STATUSES: [(&str, &str); 3] = [
+    ("/status/resourceClaimStatuses", "resource claim statues"),
+    ("/status/extendedResourceClaimStatus", "extended resource claim status"),
+    ("/status/nodeAllocatableResourceClaimStatuses", "node allocatable resource claim statuses"),
+];
 
 /// Checks a write to a Pod. The outer error is a failed lookup, the inner one the reason for a rejection.
 pub(super) async fn check(
@@ -30,7 +49,14 @@ pub(super) async fn check(
             Err(format!("node {node:?} can only delete pods with spec.nodeName set to itself"))
         }
         (Operation::Delete, _, _) => Ok(()),
-        _ => Err(format!("unexpected operation {:?}, node {node:?}", review.operation)),
+        _ if review.subresource().is_none() => Err(format!(
+            "unexpected operation {:?}, node {node:?} can only create and delete mirror pods",
+            review.operation.name()
+        )),
+        _ => Err(format!(
+            "unexpected pod subresource {:?}, only 'status' and 'eviction' are allowed",
+            review.subresource().as_str()
+        )),
     })
 }
 
@@ -40,7 +66,8 @@ pub(super) async fn check_eviction(
 ) -> Result<Result<(), String>, Status> {
     let call = review.call;
     let pod = lookup::object(call, "", "pods", call.namespace(), &call.info.name).await?;
-    let own = pod.is_none_or(|pod| fields::text(&pod, "/spec/nodeName") == node);
+    let pod = pod.ok_or_else(|| Status::not_found("", "pod", &call.info.name))?;
+    let own = fields::text(&pod, "/spec/nodeName") == node;
     let why = || format!("node {node} can only evict pods with spec.nodeName set to itself");
     Ok(if own { Ok(()) } else { Err(why()) })
 }
@@ -54,11 +81,10 @@ fn status(node: &str, new: &Value, old: &Value) -> Result<(), String> {
     if new.pointer("/metadata/labels") != old.pointer("/metadata/labels") {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
-    let claims = "/status/resourceClaimStatuses";
-    if new.pointer(claims) != old.pointer(claims) {
-        return Err(format!("node {node:?} cannot update resource claim statues"));
+    match CLAIM_STATUSES.iter().find(|(path, _)| new.pointer(path) != old.pointer(path)) {
+        Some((_, what)) => Err(format!("node {node:?} cannot update {what}")),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 async fn create(
@@ -66,7 +92,7 @@ async fn create(
     node: &str,
     pod: &Value,
 ) -> Result<Result<(), String>, Status> {
-    if !fields::has(pod, MIRROR) {
+    if !is_mirror(pod) {
         return Ok(Err(format!(
             "pod does not have \"kubernetes.io/config.mirror\" annotation, node {node:?} can only \
              create mirror pods"
@@ -87,7 +113,8 @@ async fn create(
     if given != real {
         return Ok(Err(format!("node {node} UID mismatch: expected {given} got {real}")));
     }
-    Ok(references(node, pod))
+    let refusal = |what| format!("node {node:?} can not create pods that reference {what}");
+    Ok(reference(pod).map(refusal).map_or(Ok(()), Err))
 }
 
 /// Returns the owner reference of a mirror Pod, which must be its Node.
@@ -95,6 +122,11 @@ fn owner<'a>(node: &str, pod: &'a Value) -> Result<&'a Value, String> {
     let owners = fields::list(pod, "/metadata/ownerReferences");
     let wrong =
         || format!("node {node:?} can only create pods with an owner reference set to itself");
+    if owners.len() > 1 {
+        return Err(format!(
+            "node {node:?} can only create pods with a single owner reference set to itself"
+        ));
+    }
     let [owner] = owners else { return Err(wrong()) };
     let text = |path| fields::text(owner, path);
     if text("/apiVersion") != "v1" || text("/kind") != "Node" || text("/name") != node {
@@ -111,26 +143,21 @@ fn owner<'a>(node: &str, pod: &'a Value) -> Result<&'a Value, String> {
     Ok(owner)
 }
 
-/// Rejects mirror Pods that refer to API objects.
-fn references(node: &str, pod: &Value) -> Result<(), String> {
-    let containers = ["/spec/containers", "/spec/initContainers"];
-    let containers = containers.into_iter().flat_map(|path| fields::list(pod, path));
-    let uses_map = |container: &Value| {
-        fields::list(container, "/envFrom").iter().any(|e| fields::has(e, "/configMapRef"))
-            || fields::list(container, "/env")
-                .iter()
-                .any(|env| fields::has(env, "/valueFrom/configMapKeyRef"))
-    };
-    let volumes = fields::list(pod, "/spec/volumes");
-    let has = |path: &str| volumes.iter().any(|volume| fields::has(volume, path));
-    let what = if containers.into_iter().any(uses_map) || has("/configMap") {
-        "configmaps"
-    } else if has("/persistentVolumeClaim") {
-        "persistentvolumeclaims"
-    } else if !fields::list(pod, "/spec/resourceClaims").is_empty() {
-        "resourceclaims"
-    } else {
-        return Ok(());
-    };
-    Err(format!("node {node:?} can not create pods that reference {what}"))
+/// Finds a kind of API objects that a Pod refers to.
+fn reference(pod: &Value) -> Option<&'static str> {
+    let named = refs(pod);
+    for resource in ["serviceaccounts", "secrets", "configmaps"] {
+        if named.iter().any(|(found, _)| *found == resource) {
+            return Some(resource);
+        }
+    }
+    if !fields::list(pod, "/spec/resourceClaims").is_empty() {
+        return Some("resourceclaims");
+    }
+    let mut sources = fields::list(pod, "/spec/volumes").iter().flat_map(|volume| {
+        std::iter::once(volume).chain(fields::list(volume, "/projected/sources"))
+    });
+    let found = sources
+        .find_map(|one| VOLUME_REFERENCES.into_iter().find(|(key, _)| fields::has(one, key)));
+    found.map(|(_, what)| what)
 }

@@ -5,7 +5,9 @@
 use api::status::Status;
 use serde_json::Value;
 
-use crate::admission::{Review, lookup};
+use super::is_granted;
+use crate::access::pod_references::is_mirror;
+use crate::admission::{Operation, Review, lookup};
 use crate::fields;
 
 /// Checks a request. The outer error is a failed lookup, the inner one the reason for a rejection.
@@ -14,7 +16,9 @@ pub(super) async fn check(
     node: &str,
     object: Option<&Value>,
 ) -> Result<Result<(), String>, Status> {
-    let Some(request) = object else { return Ok(Err("unexpected operation".into())) };
+    let (Operation::Create, Some(request)) = (review.operation, object) else {
+        return Ok(Err(format!("unexpected operation {}", review.operation.name())));
+    };
     let named = fields::text(request, "/spec/nodeName");
     if named != node {
         return Ok(Err(format!(
@@ -42,10 +46,12 @@ pub(super) async fn check(
             return Err(Status::new(500, "", &why));
         };
         if fields::text(&found, "/metadata/uid") != uid {
-            return Ok(Err(format!("{field} {name:?} does not have the UID {uid:?}")));
+            // Not a refusal either: the object may have been replaced just now.
+            let why = format!("{field} {name:?} does not have the UID {uid:?}");
+            return Err(Status::new(500, "", &why));
         }
         if resource == "pods"
-            && let Err(why) = check_pod(request, &found)
+            && let Err(why) = check_pod(review, request, &found).await
         {
             return Ok(Err(format!("pod \"{namespace}/{name}\" {why}")));
         }
@@ -53,12 +59,12 @@ pub(super) async fn check(
     Ok(Ok(()))
 }
 
-fn check_pod(request: &Value, pod: &Value) -> Result<(), String> {
+async fn check_pod(review: &Review<'_>, request: &Value, pod: &Value) -> Result<(), String> {
     let node = fields::text(request, "/spec/nodeName");
     if fields::text(pod, "/spec/nodeName") != node {
         return Err(format!("is not running on node {node:?} named in the PodCertificateRequest"));
     }
-    if pod.pointer("/metadata/annotations/kubernetes.io~1config.mirror").is_some() {
+    if is_mirror(pod) {
         return Err("is a mirror pod".into());
     }
     let account = fields::text(request, "/spec/serviceAccountName");
@@ -66,9 +72,12 @@ fn check_pod(request: &Value, pod: &Value) -> Result<(), String> {
         return Err(format!("does not have the serviceAccountName {account:?}"));
     }
     let signer = fields::text(request, "/spec/signerName");
-    let volumes = fields::list(pod, "/spec/volumes").iter();
-    let mut sources = volumes.flat_map(|volume| fields::list(volume, "/projected/sources"));
-    if sources.any(|source| fields::text(source, "/podCertificate/signerName") == signer) {
+    let is_mounted = fields::list(pod, "/spec/volumes")
+        .iter()
+        .flat_map(|volume| fields::list(volume, "/projected/sources"))
+        .any(|source| fields::text(source, "/podCertificate/signerName") == signer);
+    let verb = "request-serviceaccounts-podcertificate-signer";
+    if is_mounted || is_granted(review, verb, &signer.replace('/', ":"), account).await {
         return Ok(());
     }
     Err(format!("does not mount a podCertificate projected volume for signer {signer:?}"))

@@ -1,8 +1,10 @@
-//! Rules for a node agent's token requests: only tokens bound to its own Pods, and only for audiences in their specs.
+//! Rules for a node agent's token requests: only tokens bound to its own Pods, and only for audiences in their specs
+//! or granted by an authorizer.
 
 use api::status::Status;
 use serde_json::Value;
 
+use super::is_granted;
 use crate::admission::{Review, lookup};
 use crate::fields;
 
@@ -34,26 +36,29 @@ pub(super) async fn check(
     if fields::text(&pod, "/spec/nodeName") != node {
         return refuse("node requested token bound to a pod scheduled on a different node");
     }
-    let audiences = fields::texts(request, "/spec/audiences");
-    match audiences.as_slice() {
-        [] => Ok(Ok(())),
-        [audience] if projects_token(&pod, audience) || is_api_server(review, audience) => {
-            Ok(Ok(()))
-        }
-        [audience] if has_driver_for(review, &pod, audience).await? => Ok(Ok(())),
-        [audience] => Ok(Err(format!(
-            "{} is not authorized to request tokens for audience {audience:?}",
-            review.call.user.name
-        ))),
-        _ => refuse("node may only request 0 or 1 audiences"),
+    // The default audience needs a reason like any other: a Pod may have opted out of its token.
+    let audience = match fields::texts(request, "/spec/audiences")[..] {
+        [] => "",
+        [audience] => audience,
+        _ => return refuse("node may only request 0 or 1 audiences"),
+    };
+    let (verb, account) = ("request-serviceaccounts-token-audience", &review.call.info.name);
+    if projects_token(&pod, audience)
+        || has_driver_for(review, &pod, audience).await?
+        || is_granted(review, verb, audience, account).await
+    {
+        return Ok(Ok(()));
     }
+    let user = &review.call.user.name;
+    refuse(&format!("{user} is not authorized to request tokens for audience {audience:?}"))
 }
 
 /// Whether the Pod has a projected token for the audience.
 fn projects_token(pod: &Value, audience: &str) -> bool {
     let volumes = fields::list(pod, "/spec/volumes").iter();
-    let mut sources = volumes.flat_map(|volume| fields::list(volume, "/projected/sources"));
-    sources.any(|source| fields::text(source, "/serviceAccountToken/audience") == audience)
+    let sources = volumes.flat_map(|volume| fields::list(volume, "/projected/sources"));
+    let mut tokens = sources.filter_map(|source| source.get("serviceAccountToken"));
+    tokens.any(|token| fields::text(token, "/audience") == audience)
 }
 
 /// Whether the CSI driver of one of the Pod's volumes wants tokens for the audience.
@@ -61,11 +66,14 @@ async fn has_driver_for(review: &Review<'_>, pod: &Value, audience: &str) -> Res
     let namespace = review.call.namespace();
     for volume in fields::list(pod, "/spec/volumes") {
         let mut driver = fields::text(volume, "/csi/driver").to_owned();
-        let claim = fields::text(volume, "/persistentVolumeClaim/claimName");
+        let claim = match fields::has(volume, "/ephemeral") {
+            true => format!("{}-{}", api::meta::name(pod), fields::text(volume, "/name")),
+            false => fields::text(volume, "/persistentVolumeClaim/claimName").to_owned(),
+        };
         if !claim.is_empty() {
             let call = review.call;
             let claim =
-                lookup::object(call, "", "persistentvolumeclaims", namespace, claim).await?;
+                lookup::object(call, "", "persistentvolumeclaims", namespace, &claim).await?;
             let name = claim.map(|claim| fields::text(&claim, "/spec/volumeName").to_owned());
             let name = name.unwrap_or_default();
             let found = lookup::object(call, "", "persistentvolumes", "", &name).await?;
@@ -85,9 +93,4 @@ async fn has_driver_for(review: &Review<'_>, pod: &Value, audience: &str) -> Res
         }
     }
     Ok(false)
-}
-
-/// Whether the audience is this API server.
-fn is_api_server(review: &Review<'_>, audience: &str) -> bool {
-    audience == review.call.server.access.tokens.issuer()
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::policy::{Level, Policy};
 use super::violation::{Violation, containers, list, named, quoted};
 use crate::fields;
 
@@ -23,32 +24,40 @@ const CAPABILITIES: [&str; 13] = [
     "SETUID",
     "SYS_CHROOT",
 ];
-/// Safe sysctls: they affect only the Pod.
-const SYSCTLS: [&str; 10] = [
-    "kernel.shm_rmid_forced",
-    "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports",
-    "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",
-    "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",
-    "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",
-    "net.ipv4.tcp_syncookies",
+/// Safe sysctls, which affect only the Pod, with the first version that allows them.
+const SYSCTLS: [(&str, u64); 14] = [
+    ("kernel.shm_rmid_forced", 0),
+    ("net.ipv4.ip_local_port_range", 0),
+    ("net.ipv4.ip_unprivileged_port_start", 0),
+    ("net.ipv4.ping_group_range", 0),
+    ("net.ipv4.tcp_syncookies", 0),
+    ("net.ipv4.ip_local_reserved_ports", 27),
+    ("net.ipv4.tcp_fin_timeout", 29),
+    ("net.ipv4.tcp_keepalive_intvl", 29),
+    ("net.ipv4.tcp_keepalive_probes", 29),
+    ("net.ipv4.tcp_keepalive_time", 29),
+    ("net.ipv4.tcp_rmem", 32),
+    ("net.ipv4.tcp_wmem", 32),
+    ("net.ipv4.tcp_notsent_lowat", 37),
+    ("net.ipv4.tcp_slow_start_after_idle", 37),
 ];
-/// Safe sysctls that newer versions of the standard added.
-const MORE_SYSCTLS: [&str; 2] = ["net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem"];
-/// Allowed SELinux types.
-const SELINUX: [&str; 5] =
-    ["", "container_t", "container_init_t", "container_kvm_t", "container_engine_t"];
+/// SELinux types, with the first version that allows them.
+const SELINUX: [(&str, u64); 5] = [
+    ("", 0),
+    ("container_t", 0),
+    ("container_init_t", 0),
+    ("container_kvm_t", 0),
+    ("container_engine_t", 31),
+];
 /// Prefix of the legacy AppArmor annotations.
 const APPARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Checks a Pod. With `restricted`, checks that the stricter level repeats are left out.
-pub(super) fn check(spec: &Value, annotations: &Value, restricted: bool) -> Vec<Violation> {
+pub(super) fn check(spec: &Value, annotations: &Value, policy: &Policy) -> Vec<Violation> {
+    let (restricted, version) = (policy.level == Level::Restricted, policy.version);
     let mut found = Vec::new();
     found.extend(app_armor(spec, annotations));
-    if !restricted {
+    if !restricted || version < 22 {
         found.extend(capabilities(spec));
     }
     found.extend(namespaces(spec));
@@ -56,16 +65,26 @@ pub(super) fn check(spec: &Value, annotations: &Value, restricted: bool) -> Vec<
         found.extend(host_paths(spec));
     }
     found.extend(host_ports(spec));
-    found.extend(probe_hosts(spec));
+    if version >= 34 {
+        found.extend(probe_hosts(spec));
+    }
     found.extend(privileged(spec));
-    found.extend(proc_mount(spec));
-    found.extend(selinux(spec));
-    if !restricted {
+    if version < 35 || !(restricted || spec["hostUsers"] == false) {
+        found.extend(proc_mount(spec));
+    }
+    found.extend(selinux(spec, version));
+    if version < 19 {
+        found.extend(seccomp_annotations(spec, annotations));
+    } else if !restricted {
         found.extend(seccomp(spec));
     }
-    found.extend(sysctls(spec));
+    found.extend(sysctls(spec, version));
     found.extend(windows(spec));
     found
+}
+
+fn is_allowed(values: &[(&str, u64)], value: &str, version: u64) -> bool {
+    values.iter().any(|(known, since)| *known == value && *since <= version)
 }
 
 fn app_armor(spec: &Value, annotations: &Value) -> Option<Violation> {
@@ -191,10 +210,7 @@ fn privileged(spec: &Value) -> Option<Violation> {
     (!names.is_empty()).then(|| Violation::new("privileged", detail))
 }
 
-fn proc_mount(spec: &Value) -> Option<Violation> {
-    if spec.get("hostUsers") == Some(&Value::Bool(false)) {
-        return None;
-    }
+pub(super) fn proc_mount(spec: &Value) -> Option<Violation> {
     let mount =
         |container: &Value| fields::text(container, "/securityContext/procMount").to_owned();
     let bad = |container: &Value| !matches!(mount(container).as_str(), "" | "Default");
@@ -209,12 +225,12 @@ fn proc_mount(spec: &Value) -> Option<Violation> {
     (!names.is_empty()).then(|| Violation::new("procMount", detail))
 }
 
-fn selinux(spec: &Value) -> Option<Violation> {
+fn selinux(spec: &Value, version: u64) -> Option<Violation> {
     let option = |value: &Value, key: &str| {
         fields::text(value, &format!("/securityContext/seLinuxOptions/{key}")).to_owned()
     };
     let bad = |value: &Value| {
-        !SELINUX.contains(&option(value, "type").as_str())
+        !is_allowed(&SELINUX, &option(value, "type"), version)
             || !option(value, "user").is_empty()
             || !option(value, "role").is_empty()
     };
@@ -232,7 +248,7 @@ fn selinux(spec: &Value) -> Option<Violation> {
     let types: BTreeSet<String> = holders
         .iter()
         .map(|value| option(value, "type"))
-        .filter(|kind| !SELINUX.contains(&kind.as_str()))
+        .filter(|kind| !is_allowed(&SELINUX, kind, version))
         .collect();
     let types: Vec<&str> = types.iter().map(String::as_str).collect();
     let mut what = Vec::new();
@@ -264,11 +280,28 @@ fn seccomp(spec: &Value) -> Option<Violation> {
     Some(Violation::new("seccompProfile", detail))
 }
 
-fn sysctls(spec: &Value) -> Option<Violation> {
+/// Checks the annotations that preceded `seccompProfile`.
+fn seccomp_annotations(spec: &Value, annotations: &Value) -> Option<Violation> {
+    let domain = "seccomp.security.alpha.kubernetes.io";
+    let keys = containers(spec).map(|c| format!("container.{domain}/{}", fields::text(c, "/name")));
+    let forbidden = keys.chain([format!("{domain}/pod")]).filter_map(|key| {
+        let value = annotations.get(&key)?.as_str()?;
+        let is_confined = matches!(value, "runtime/default" | "docker/default")
+            || value.starts_with("localhost/");
+        (!is_confined).then(|| format!("{key}={value:?}"))
+    });
+    let mut forbidden: Vec<String> = forbidden.collect();
+    forbidden.sort();
+    let noun = if forbidden.len() == 1 { "annotation" } else { "annotations" };
+    let detail = format!("forbidden {noun} {}", forbidden.join(", "));
+    (!forbidden.is_empty()).then(|| Violation::new("seccompProfile", detail))
+}
+
+fn sysctls(spec: &Value, version: u64) -> Option<Violation> {
     let all = fields::list(spec, "/securityContext/sysctls").iter();
     let names: Vec<&str> = all
         .map(|sysctl| fields::text(sysctl, "/name"))
-        .filter(|name| !SYSCTLS.contains(name) && !MORE_SYSCTLS.contains(name))
+        .filter(|name| !is_allowed(&SYSCTLS, name, version))
         .collect();
     (!names.is_empty()).then(|| Violation::new("forbidden sysctls", names.join(", ")))
 }

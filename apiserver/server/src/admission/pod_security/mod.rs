@@ -4,9 +4,11 @@
 //! audit log. *Levels*: `privileged` allows everything, `baseline` prevents known privilege escalations, `restricted`
 //! follows hardening guides.
 //!
-//! Caveat: versions are parsed and reported, but the latest checks apply to all of them.
+//! A label can pin the checks to those of an earlier version. Namespaces without labels get the defaults of the
+//! [configuration].
 
 mod baseline;
+pub(super) mod configuration;
 mod policy;
 mod restricted;
 mod violation;
@@ -15,7 +17,8 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use self::policy::{Level, Mode, Policy};
+use self::configuration::Config;
+use self::policy::{Level, Policy};
 use self::violation::Violation;
 use super::{Operation, Plugin, Review, lookup};
 use crate::audit;
@@ -55,56 +58,53 @@ impl Plugin for PodSecurity {
         if review.is("", "namespaces") {
             return namespace(review, object).await;
         }
-        let name = review.call.namespace();
-        let found = lookup::object(review.call, "", "namespaces", "", name).await?;
-        let Some(found) = found else { return Ok(()) };
-        match template(review) {
-            Some(path) => {
-                if let Some(pod) = object.pointer(path) {
-                    annotate(&found, pod);
-                    warn(review, &Policy::of(&found, Mode::Warn), pod);
-                }
-                Ok(())
-            }
-            None => pod(review, &found, object),
+        let template = template(review);
+        let Some(pod) = object.pointer(template.unwrap_or_default()) else { return Ok(()) };
+        let (config, name) =
+            (&review.call.server.config.admission.pod_security, review.call.namespace());
+        if let Some(reason) = config.exemptions.reason(name, &review.call.user.name, pod) {
+            audit::annotate("pod-security.kubernetes.io/exempt", reason);
+            return Ok(());
         }
+        if template.is_none() && review.old.is_some_and(|old| images(old) == images(pod)) {
+            return Ok(());
+        }
+        let found = lookup::object(review.call, "", "namespaces", "", name).await?;
+        let policies =
+            found.map_or(config.defaults, |found| config.defaults.in_namespace(&found).0);
+        annotate(&policies.audit, pod);
+        if template.is_none() {
+            enforce(review, &policies.enforce, pod)?;
+        }
+        warn(review, &policies.warn, pod);
+        Ok(())
     }
 }
 
-fn pod(review: &Review<'_>, namespace: &Value, pod: &Value) -> Result<(), Status> {
-    let skip =
-        review.old.is_some_and(|old| review.subresource().is_none() && images(old) == images(pod));
-    if skip {
-        return Ok(());
-    }
-    let policy = Policy::of(namespace, Mode::Enforce);
+fn enforce(review: &Review<'_>, policy: &Policy, pod: &Value) -> Result<(), Status> {
     if audit::is_at(audit::policy::Level::Metadata) {
         audit::annotate("pod-security.kubernetes.io/enforce-policy", policy.to_string());
     }
-    annotate(namespace, pod);
-    let found = violations(&policy, pod);
-    if !found.is_empty() {
-        let why = format!("violates PodSecurity {:?}: {}", policy.to_string(), details(&found));
-        return Err(review.forbidden(Some(pod), &why));
+    let found = violations(policy, pod);
+    if found.is_empty() {
+        return Ok(());
     }
-    warn(review, &Policy::of(namespace, Mode::Warn), pod);
-    Ok(())
+    let why = format!("violates PodSecurity {:?}: {}", policy.to_string(), details(&found));
+    Err(review.forbidden(Some(pod), &why))
 }
 
-/// Images of a Pod: the only fields that an update can change and that a check reads.
+/// Images of a Pod. An update is checked only if it changes or adds one.
 fn images(pod: &Value) -> Vec<&str> {
-    let lists = ["/spec/initContainers", "/spec/containers"];
-    let containers = lists.into_iter().flat_map(|path| fields::list(pod, path));
+    let containers = violation::containers(fields::get(pod, "spec"));
     containers.map(|container| fields::text(container, "/image")).collect()
 }
 
 /// Adds violations of the audited level to the audit event.
-fn annotate(namespace: &Value, pod: &Value) {
+fn annotate(policy: &Policy, pod: &Value) {
     if !audit::is_at(audit::policy::Level::Metadata) {
         return;
     }
-    let policy = Policy::of(namespace, Mode::Audit);
-    let found = violations(&policy, pod);
+    let found = violations(policy, pod);
     if !found.is_empty() {
         let policy = policy.to_string();
         let text = format!("would violate PodSecurity {policy:?}: {}", details(&found));
@@ -125,10 +125,10 @@ fn violations(policy: &Policy, pod: &Value) -> Vec<Violation> {
     let (spec, annotations) = (fields::get(pod, "spec"), fields::get(pod, "/metadata/annotations"));
     match policy.level {
         Level::Privileged => Vec::new(),
-        Level::Baseline => baseline::check(spec, annotations, false),
+        Level::Baseline => baseline::check(spec, annotations, policy),
         Level::Restricted => {
-            let mut found = baseline::check(spec, annotations, true);
-            found.extend(restricted::check(spec));
+            let mut found = baseline::check(spec, annotations, policy);
+            found.extend(restricted::check(spec, policy.version));
             found
         }
     }
@@ -143,20 +143,37 @@ fn details(found: &[Violation]) -> String {
 /// Validates a namespace's labels, and warns about existing Pods that violate a stricter level.
 async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status> {
     let name = fields::text(namespace, "/metadata/name");
-    let errors = policy::check_labels(namespace);
-    if !errors.is_empty() && review.old.is_none_or(|old| policy::check_labels(old).is_empty()) {
+    let Config { defaults, exemptions } = &review.call.server.config.admission.pod_security;
+    let (policies, errors) = defaults.in_namespace(namespace);
+    let (before, old_errors) = review.old.map(|old| defaults.in_namespace(old)).unzip();
+    if !errors.is_empty() && old_errors.as_ref() != Some(&errors) {
         return Err(Status::invalid("", "Namespace", name, errors));
     }
-    let Some(old) = review.old else { return Ok(()) };
-    let (before, after) = (Policy::of(old, Mode::Enforce), Policy::of(namespace, Mode::Enforce));
-    if after.level <= before.level {
+    let after = policies.enforce;
+    let is_no_stricter = |before: Policy| {
+        after.level == Level::Privileged
+            || (after.version == before.version && after.level <= before.level)
+    };
+    if before.is_some_and(|before| is_no_stricter(before.enforce)) {
+        return Ok(());
+    }
+    if exemptions.has_namespace(name) {
+        let ignored = policies.labelled(namespace);
+        if !ignored.is_empty() && policies != *defaults {
+            review.call.warn(format!(
+                "namespace {name:?} is exempt from Pod Security, and the policy ({ignored}) will be ignored"
+            ));
+        }
+        return Ok(());
+    }
+    if before.is_none() {
         return Ok(());
     }
     let pods = lookup::all(review.call, "", "pods", name).await?;
     let mut groups: Vec<(String, String, usize)> = Vec::new();
     for pod in &pods {
         let found = violations(&after, pod);
-        if found.is_empty() {
+        if found.is_empty() || exemptions.has_runtime_class(pod) {
             continue;
         }
         let reasons: Vec<&str> = found.iter().map(|one| one.reason.as_str()).collect();
@@ -190,7 +207,7 @@ mod tests {
     use serde_json::json;
 
     fn text(level: Level, spec: Value) -> String {
-        let policy = Policy { level, version: "latest".to_owned() };
+        let policy = Policy { level, version: policy::LATEST };
         details(&violations(&policy, &json!({"spec": spec})))
     }
 
@@ -209,6 +226,34 @@ mod tests {
              82), privileged (container \"d\" must not set securityContext.privileged=true)"
         );
         assert_eq!(text(Level::Privileged, json!({"hostPID": true})), "");
+    }
+
+    #[test]
+    fn checks_begin_and_end_with_their_versions() {
+        let pod = json!({"spec": {"hostUsers": false,
+            "securityContext": {"runAsUser": 0, "seLinuxOptions": {"type": "container_engine_t"},
+                "sysctls": [{"name": "net.ipv4.tcp_notsent_lowat"}]},
+            "containers": [{"name": "c", "livenessProbe": {"tcpSocket": {"host": "h"}},
+                "securityContext": {"procMount": "Unmasked", "capabilities": {"add": ["NET_RAW"]}}}]}});
+        for (level, reason, versions) in [
+            (Level::Baseline, "probe or lifecycle host", 34..40),
+            (Level::Baseline, "procMount", 0..35),
+            (Level::Baseline, "seLinuxOptions", 0..31),
+            (Level::Baseline, "forbidden sysctls", 0..37),
+            (Level::Restricted, "procMount", 0..40),
+            (Level::Restricted, "allowPrivilegeEscalation != false", 8..40),
+            (Level::Restricted, "non-default capabilities", 0..22),
+            (Level::Restricted, "unrestricted capabilities", 22..40),
+            (Level::Restricted, "runAsUser=0", 23..35),
+            (Level::Restricted, "seccompProfile", 19..40),
+        ] {
+            for version in 0..40 {
+                let policy = Policy { level, version };
+                let found =
+                    violations(&policy, &pod).iter().filter(|one| one.reason == reason).count();
+                assert_eq!(found, usize::from(versions.contains(&version)), "{policy}: {reason}");
+            }
+        }
     }
 
     #[test]

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 /// Prefix of the labels.
 const PREFIX: &str = "pod-security.kubernetes.io/";
-/// Version of the checks in this server.
-const LATEST: &str = "latest";
+/// Minor version that stands for `latest`.
+pub(super) const LATEST: u64 = u64::MAX;
 
 /// Levels in the order of their strictness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,40 +22,85 @@ pub(super) enum Level {
     Restricted,
 }
 
-/// Handling of Pods that violate the level.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
-    /// Reject them.
-    Enforce,
-    /// Return a warning.
-    Warn,
-    /// Add an annotation to the audit event.
-    Audit,
-}
-
 /// Level and version of its checks.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Policy {
     pub(super) level: Level,
-    /// `latest` or `v1.x`.
-    pub(super) version: String,
+    /// Minor version of Kubernetes, or [`LATEST`].
+    pub(super) version: u64,
 }
 
-impl Policy {
-    /// Policy of a namespace in a mode; an invalid level counts as `restricted`.
-    pub(super) fn of(namespace: &Value, mode: Mode) -> Self {
-        let mode = match mode {
-            Mode::Enforce => "enforce",
-            Mode::Warn => "warn",
-            Mode::Audit => "audit",
-        };
-        let level = match label(namespace, mode) {
-            None => Level::Privileged,
-            Some(text) => level(text).unwrap_or(Level::Restricted),
-        };
-        let version = label(namespace, &format!("{mode}-version"));
-        let version = version.filter(|text| is_version(text)).unwrap_or(LATEST);
-        Self { level, version: version.to_owned() }
+impl Default for Policy {
+    fn default() -> Self {
+        Self { level: Level::Privileged, version: LATEST }
+    }
+}
+
+/// Policy of each mode.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Policies {
+    /// Violations are rejected.
+    pub(super) enforce: Policy,
+    /// Violations are added to the audit event.
+    pub(super) audit: Policy,
+    /// Violations cause a warning.
+    pub(super) warn: Policy,
+}
+
+impl Policies {
+    /// Overrides these policies by settings such as `enforce` and `warn-version`. Also returns the errors of the
+    /// settings, with their `field`. An invalid level is enforced as `restricted`.
+    pub(super) fn with<'a>(
+        mut self,
+        setting: impl Fn(&str) -> Option<&'a str>,
+        field: impl Fn(&str) -> String,
+    ) -> (Self, Vec<FieldError>) {
+        let mut errors = Vec::new();
+        for (policy, level_key, version_key, fallback) in [
+            (&mut self.enforce, "enforce", "enforce-version", Level::Restricted),
+            (&mut self.audit, "audit", "audit-version", Level::Privileged),
+            (&mut self.warn, "warn", "warn-version", Level::Privileged),
+        ] {
+            if let Some(text) = setting(level_key) {
+                policy.level = level(text).unwrap_or_else(|| {
+                    let why = "must be one of privileged, baseline, restricted";
+                    errors.push(FieldError::invalid(&field(level_key), text, why));
+                    fallback
+                });
+            }
+            if let Some(text) = setting(version_key) {
+                policy.version = version(text).unwrap_or_else(|| {
+                    let why = "must be \"latest\" or \"v1.x\"";
+                    errors.push(FieldError::invalid(&field(version_key), text, why));
+                    LATEST
+                });
+            }
+        }
+        (self, errors)
+    }
+
+    /// Overrides these policies by the labels of a namespace, as upstream's `PolicyToEvaluate`.
+    pub(super) fn in_namespace(self, namespace: &Value) -> (Self, Vec<FieldError>) {
+        let label = |name: &str| label(namespace, name);
+        let (mut all, errors) = self.with(label, |name| format!("metadata.labels[{PREFIX}{name}]"));
+        let is_stricter = label("enforce").and_then(level) > Some(all.warn.level);
+        if is_stricter && label("warn").is_none() {
+            all.warn.level = all.enforce.level;
+            if label("warn-version").is_none() {
+                all.warn.version = all.enforce.version;
+            }
+        }
+        (all, errors)
+    }
+
+    /// Describes the restricting policies for which a namespace has labels.
+    pub(super) fn labelled(self, namespace: &Value) -> String {
+        let all = [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)];
+        let has = |name: &str| label(namespace, name).is_some();
+        let set = all.into_iter().filter(|(mode, policy)| {
+            policy.level != Level::Privileged && (has(mode) || has(&format!("{mode}-version")))
+        });
+        set.map(|(mode, policy)| format!("{mode}={policy}")).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -66,13 +111,16 @@ impl fmt::Display for Policy {
             Level::Baseline => "baseline",
             Level::Restricted => "restricted",
         };
-        write!(f, "{level}:{}", self.version)
+        match self.version {
+            LATEST => write!(f, "{level}:latest"),
+            minor => write!(f, "{level}:v1.{minor}"),
+        }
     }
 }
 
 fn label<'a>(namespace: &'a Value, name: &str) -> Option<&'a str> {
-    let labels = fields::find(namespace, "/metadata/labels")?;
-    labels.get(format!("{PREFIX}{name}"))?.as_str()
+    let mut labels = fields::find(namespace, "/metadata/labels")?.as_object()?.iter();
+    labels.find(|(key, _)| key.strip_prefix(PREFIX) == Some(name))?.1.as_str()
 }
 
 fn level(text: &str) -> Option<Level> {
@@ -84,28 +132,12 @@ fn level(text: &str) -> Option<Level> {
     }
 }
 
-fn is_version(text: &str) -> bool {
-    let minor = text.strip_prefix("v1.").unwrap_or_default();
-    let digits = !minor.is_empty() && minor.bytes().all(|b| b.is_ascii_digit());
-    text == LATEST || (digits && (minor.len() == 1 || !minor.starts_with('0')))
-}
-
-/// Validates the labels.
-pub(super) fn check_labels(namespace: &Value) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    for mode in ["enforce", "audit", "warn"] {
-        let version = format!("{mode}-version");
-        let field = |name: &str| format!("metadata.labels[{PREFIX}{name}]");
-        if let Some(text) = label(namespace, mode).filter(|text| level(text).is_none()) {
-            let why = "must be one of privileged, baseline, restricted";
-            errors.push(FieldError::invalid(&field(mode), text, why));
-        }
-        if let Some(text) = label(namespace, &version).filter(|text| !is_version(text)) {
-            let why = "must be \"latest\" or \"v1.x\"";
-            errors.push(FieldError::invalid(&field(&version), text, why));
-        }
+fn version(text: &str) -> Option<u64> {
+    if text == "latest" {
+        return Some(LATEST);
     }
-    errors
+    let minor = text.strip_prefix("v1.")?;
+    minor.parse().ok().filter(|number: &u64| number.to_string() == minor)
 }
 
 #[cfg(test)]
@@ -118,11 +150,13 @@ mod tests {
         let namespace = |labels: Value| json!({"metadata": {"labels": labels}});
         let bad = namespace(json!({"pod-security.kubernetes.io/enforce": "nope",
             "pod-security.kubernetes.io/warn-version": "1.20"}));
-        assert_eq!(check_labels(&bad).len(), 2);
+        assert_eq!(Policies::default().in_namespace(&bad).1.len(), 2);
         let good = namespace(json!({"pod-security.kubernetes.io/enforce": "baseline",
             "pod-security.kubernetes.io/enforce-version": "v1.30"}));
-        assert!(check_labels(&good).is_empty());
-        assert_eq!(Policy::of(&good, Mode::Enforce).to_string(), "baseline:v1.30");
-        assert_eq!(Policy::of(&good, Mode::Warn).to_string(), "privileged:latest");
+        let (policies, errors) = Policies::default().in_namespace(&good);
+        assert!(errors.is_empty());
+        assert_eq!(policies.enforce.to_string(), "baseline:v1.30");
+        assert_eq!(policies.warn, policies.enforce);
+        assert_eq!(policies.audit.to_string(), "privileged:latest");
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::baseline;
 use super::violation::{Violation, containers, list, named, quoted};
 use crate::fields;
 
@@ -21,20 +22,28 @@ const VOLUMES: [&str; 9] = [
 ];
 
 /// Checks a Pod against the rules beyond `baseline`.
-pub(super) fn check(spec: &Value) -> Vec<Violation> {
-    let windows = fields::text(spec, "/os/name") == "windows";
-    let isolated = spec.get("hostUsers") == Some(&Value::Bool(false));
+pub(super) fn check(spec: &Value, version: u64) -> Vec<Violation> {
+    let windows = version >= 25 && fields::text(spec, "/os/name") == "windows";
+    let isolated = version >= 35 && spec["hostUsers"] == false;
     let mut found = Vec::new();
-    if !windows {
+    if version >= 8 && !windows {
         found.extend(escalation(spec));
+    }
+    if version >= 22 && !windows {
         found.extend(capabilities(spec));
+    }
+    // From this version on `baseline` allows it in a user namespace.
+    if version >= 35 {
+        found.extend(baseline::proc_mount(spec));
     }
     found.extend(volumes(spec));
     if !isolated {
         found.extend(non_root(spec));
+    }
+    if version >= 23 && !isolated {
         found.extend(user(spec));
     }
-    if !windows {
+    if version >= 19 && !windows {
         found.extend(seccomp(spec));
     }
     found

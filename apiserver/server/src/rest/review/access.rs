@@ -208,10 +208,26 @@ fn subject(review: &Value) -> UserInfo {
     }
 }
 
+/// Text of a field selector, with the requirements for one value. Without the others the request only looks wider.
+fn field_selector(selector: &Value) -> String {
+    let terms = fields::list(selector, "requirements").iter().filter_map(|one| {
+        let (key, values) = (fields::text(one, "key"), fields::texts(one, "values"));
+        let [value] = values[..] else { return None };
+        let is_plain = |text: &str| !text.contains([',', '=', '!', '\\']);
+        (one["operator"] == "In" && is_plain(key) && is_plain(value))
+            .then(|| format!("{key}={value}"))
+    });
+    match fields::text(selector, "rawSelector") {
+        "" => terms.collect::<Vec<_>>().join(","),
+        raw => raw.to_owned(),
+    }
+}
+
 /// Sets the status to the authorizers' decision.
 async fn answer(call: &Call, user: &UserInfo, review: Value) -> Value {
     let resource = review.pointer(RESOURCE).cloned().unwrap_or_default();
     let path = review.pointer(PATH).cloned().unwrap_or_default();
+    let field_selector = field_selector(&resource["fieldSelector"]);
     let wanted = if fields::has(&review, RESOURCE) {
         Attributes {
             verb: fields::text(&resource, "/verb"),
@@ -222,6 +238,8 @@ async fn answer(call: &Call, user: &UserInfo, review: Value) -> Value {
             subresource: fields::text(&resource, "/subresource"),
             namespace: fields::text(&resource, "/namespace"),
             name: fields::text(&resource, "/name"),
+            field_selector: &field_selector,
+            label_selector: fields::text(&resource, "/labelSelector/rawSelector"),
             ..Attributes::default()
         }
     } else {
