@@ -192,7 +192,8 @@ impl Step<'_> {
     ) -> bool {
         let ordered = self.is_ordered();
         // The first unhealthy Pod may be deleted before its turn, as nothing else could proceed.
-        let all = slots.values().flatten().chain(condemned.values().rev());
+        // First means the lowest ordinal (`updateStatefulSet` in upstream's stateful_set_control.go).
+        let all = slots.values().flatten().chain(condemned.values());
         let first_unhealthy = all.into_iter().find(|pod| !self.is_healthy(pod)).cloned();
         for pod in condemned.values().rev() {
             if pods::is_terminating(pod) {
@@ -222,33 +223,24 @@ impl Step<'_> {
         let strategy = self.set.spec.update_strategy.as_ref();
         let rolling = strategy.and_then(|strategy| strategy.rolling_update.as_ref());
         let total = i32::try_from(slots.len()).unwrap_or(i32::MAX);
+        // Rounded down, against the field's description (upstream's `getStatefulSetMaxUnavailable`).
         let max_unavailable = rolling
             .and_then(|rolling| rolling.max_unavailable.as_ref())
-            .map(|value| intstr::scaled(value, total, Round::Up).max(1));
+            .map_or(1, |value| intstr::scaled(value, total, Round::Down).max(1));
         let outdated = |pod: &Pod| {
-            revision(pod) != Some(self.names.update.as_str()) && !pods::is_terminating(pod)
+            revision(pod) != Some(self.names.update.as_str())
+                && !pods::is_terminating(pod)
+                && !pods::is_finished(pod)
         };
         let targets = slots.iter().rev().filter(|(ordinal, _)| **ordinal >= lowest);
-        let targets: Vec<&Arc<Pod>> = targets.filter_map(|(_, slot)| slot.as_ref()).collect();
-        let mut replaced = Vec::new();
-        if let Some(max_unavailable) = max_unavailable {
-            let unavailable =
-                slots.values().filter(|slot| slot.as_ref().is_none_or(|pod| !self.is_healthy(pod)));
-            let unavailable = i32::try_from(unavailable.count()).unwrap_or(i32::MAX);
-            let allowed = usize::try_from(max_unavailable - unavailable).unwrap_or(0);
-            replaced.extend(targets.into_iter().filter(|pod| outdated(pod)).take(allowed));
-        } else {
-            for pod in targets {
-                if outdated(pod) {
-                    replaced.push(pod);
-                    break;
-                }
-                if !self.is_healthy(pod) {
-                    break;
-                }
-            }
-        }
-        for pod in replaced {
+        let targets = targets.filter_map(|(_, slot)| slot.as_ref()).filter(|pod| outdated(pod));
+        let (healthy, unhealthy): (Vec<_>, Vec<_>) = targets.partition(|pod| self.is_healthy(pod));
+        let unavailable =
+            slots.values().filter(|slot| slot.as_ref().is_none_or(|pod| !self.is_healthy(pod)));
+        let allowed =
+            usize::try_from(max_unavailable).unwrap_or(1).saturating_sub(unavailable.count());
+        // Only a parallel set gets here with unhealthy Pods. Replacing them costs no availability.
+        for pod in unhealthy.into_iter().chain(healthy.into_iter().take(allowed)) {
             self.delete(pod);
         }
     }
@@ -375,5 +367,23 @@ mod tests {
         assert_eq!(status.current_replicas, Some(1));
         let going = plan(&set, &[one(0, "new", false)], &names, Timestamp::UNIX_EPOCH);
         assert_eq!(going.status(&set, &names, true).current_revision.as_deref(), Some("old"));
+    }
+
+    #[test]
+    fn no_surplus_pod_is_deleted_while_a_lower_one_is_unready_too() {
+        let empty = set(json!({"replicas": 0}));
+        let all = |ready| [one(0, "new", ready), one(1, "new", ready), one(2, "new", false)];
+        assert_eq!(changes(&empty, &all(false)), [""; 0]);
+        assert_eq!(changes(&empty, &all(true)), ["-s-2"]);
+    }
+
+    #[test]
+    fn an_update_keeps_two_of_three_pods_available() {
+        let all = |first, ready| [one(0, first, ready), one(1, "old", true), one(2, "old", true)];
+        let half = set(json!({"updateStrategy": {"rollingUpdate": {"maxUnavailable": "50%"}}}));
+        assert_eq!(changes(&half, &all("old", true)), ["-s-2"]);
+        let parallel = set(json!({"podManagementPolicy": "Parallel"}));
+        assert_eq!(changes(&parallel, &all("new", false)), [""; 0]);
+        assert_eq!(changes(&parallel, &all("old", false)), ["-s-0"]);
     }
 }
