@@ -6,7 +6,7 @@
 use crate::{
     addons, apps, autoscaling, batch, bootstrap, certificates,
     config::Config,
-    controller::{Controller, Mode, ReconcileFuture},
+    controller::{Controller, LoopFuture, Mode, ReconcileFuture},
     core,
     ctx::{Action, Ctx, Key},
     error::Error,
@@ -18,7 +18,7 @@ use crate::{
 use client::{Client, Informers, queue::Queue};
 use futures::{FutureExt, future::BoxFuture};
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
-use stdx::Shutdown;
+use stdx::{FailureLog, Shutdown, backoff::Backoff};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
@@ -26,6 +26,12 @@ use tracing::Instrument;
 const OWN_WRITE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between health checks of the API server.
 const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Failed health checks that are normal at a start, and not logged.
+const QUIET_HEALTH_CHECKS: u32 = 100;
+/// Delays before a controller that has ended is started again.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+/// Time after which a running controller counts as recovered.
+const STABLE_RUN: Duration = Duration::from_secs(60);
 
 /// All controllers. They start at the same time.
 pub const CONTROLLERS: &[&Controller] = &[
@@ -112,9 +118,12 @@ async fn run_all(
         let name = controller.name;
         let client =
             controller.account.map_or_else(|| client.clone(), |name| account(&client, name));
-        let ctx = Ctx::new(name, controller.component, &client, &informers, &config);
+        let (informers, config) = (informers.clone(), config.clone());
         let span = tracing::error_span!("controller", name);
-        let running = start(controller, Arc::new(ctx), informers.clone(), shutdown.clone());
+        let running = supervise(shutdown.clone(), move |stop| {
+            let ctx = Ctx::new(name, controller.component, &client, &informers, &config);
+            start(controller, Arc::new(ctx), informers.clone(), stop).boxed()
+        });
         tasks.spawn(running.instrument(span));
     }
     tracing::info!(controllers = CONTROLLERS.len(), "controllers started");
@@ -126,8 +135,37 @@ async fn run_all(
 /// Waits until the API server is healthy: before that the roles of the controllers may be missing,
 /// and rejected requests would be retried late.
 async fn wait_until_healthy(client: &Client) {
-    while client.text("/healthz").await.is_err() {
+    let mut log = FailureLog::new("health check of the API server");
+    let mut quiet = 0..QUIET_HEALTH_CHECKS;
+    while let Err(error) = client.text("/healthz").await {
+        if quiet.next().is_none() {
+            log.failed(stdx::chain(&error));
+        }
         tokio::time::sleep(HEALTH_POLL_INTERVAL).await;
+    }
+    log.succeeded();
+}
+
+/// Starts a controller again whenever it fails or panics: this process keeps the Lease, so no
+/// other one would do its work.
+async fn supervise(shutdown: Shutdown, start: impl Fn(Shutdown) -> LoopFuture) {
+    let mut backoff = RESTART_BACKOFF;
+    while !shutdown.is_triggered() {
+        let (stop, begin) = (shutdown.child(), tokio::time::Instant::now());
+        let ended = AssertUnwindSafe(start(stop.clone())).catch_unwind().await;
+        // Ends the subscriptions and tasks of this run.
+        stop.trigger();
+        let error = match ended {
+            // A controller that its configuration turns off returns at once.
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => stdx::chain(&error),
+            Err(_) => "panicked".to_owned(),
+        };
+        if begin.elapsed() >= STABLE_RUN {
+            backoff.reset();
+        }
+        tracing::error!(error, "controller failed, restarting");
+        shutdown.guard(backoff.sleep()).await;
     }
 }
 
@@ -141,7 +179,7 @@ async fn start(
     ctx: Arc<Ctx>,
     informers: Informers,
     shutdown: Shutdown,
-) {
+) -> Result<(), Error> {
     let queue = Arc::new(Queue::default());
     let (synced, initial) = {
         let mut watch = match controller.mode {
@@ -152,21 +190,17 @@ async fn start(
         (watch.synced, watch.initial)
     };
     if shutdown.guard(futures::future::join_all(synced)).await.is_none() {
-        return;
+        return Ok(());
     }
     for add_existing in initial {
         add_existing();
     }
     match controller.mode {
-        Mode::Loop { run, .. } => {
-            let ended = AssertUnwindSafe(run(ctx, shutdown)).catch_unwind().await;
-            if let Err(error) = ended.unwrap_or_else(|_| Err(Error::State("panicked".into()))) {
-                tracing::error!(error = stdx::chain(&error), "controller failed");
-            }
-        }
+        Mode::Loop { run, .. } => run(ctx, shutdown).await,
         Mode::Reconciler { reconcile, .. } => {
             let workers = ctx.config.concurrency;
             work_all(ctx, queue, workers, reconcile, shutdown).await;
+            Ok(())
         }
     }
 }
@@ -248,5 +282,22 @@ mod tests {
     fn every_controller_has_its_own_name() {
         let names: HashSet<_> = CONTROLLERS.iter().map(|one| one.name).collect();
         assert_eq!(names.len(), CONTROLLERS.len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_controller_that_fails_or_panics_is_restarted() {
+        let runs = parking_lot::Mutex::new(Vec::<Shutdown>::new());
+        let start = |stop: Shutdown| -> LoopFuture {
+            let mut runs = runs.lock();
+            assert!(runs.iter().all(Shutdown::is_triggered), "earlier runs are stopped");
+            runs.push(stop);
+            match runs.len() {
+                1 => Box::pin(async { Err(Error::State("failed".into())) }),
+                2 => Box::pin(async { panic!("a fault of the controller") }),
+                _ => Box::pin(async { Ok(()) }),
+            }
+        };
+        supervise(Shutdown::new(), start).await;
+        assert_eq!(runs.lock().len(), 3);
     }
 }

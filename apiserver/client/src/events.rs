@@ -13,7 +13,7 @@ use http::Method;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use std::{sync::Arc, time::Duration};
-use stdx::backoff::Backoff;
+use stdx::{FailureLog, backoff::Backoff};
 use tokio::sync::{Semaphore, mpsc};
 
 /// Events waiting to be written; further ones are dropped.
@@ -107,6 +107,7 @@ pub fn reference<K: Kind>(object: &K) -> ObjectReference {
 
 async fn run(client: Client, mut correlator: Correlator, mut events: mpsc::Receiver<NewEvent>) {
     let writers = Arc::new(Semaphore::new(MAX_CONCURRENT_WRITES));
+    let log = Arc::new(parking_lot::Mutex::new(FailureLog::new("writing an event")));
     let mut series_check = tokio::time::interval(SERIES_CHECK_INTERVAL);
     loop {
         let writes = tokio::select! {
@@ -118,9 +119,10 @@ async fn run(client: Client, mut correlator: Correlator, mut events: mpsc::Recei
         };
         for event in writes {
             let Ok(permit) = writers.clone().acquire_owned().await else { return };
-            let client = client.clone();
+            let (client, log) = (client.clone(), log.clone());
             stdx::task::spawn("event-write", async move {
-                write(&client, event).await;
+                let written = write(&client, event).await;
+                log.lock().record(&written);
                 drop(permit);
             });
         }
@@ -128,23 +130,27 @@ async fn run(client: Client, mut correlator: Correlator, mut events: mpsc::Recei
 }
 
 /// Writes an event; retries failures that may pass.
-async fn write(client: &Client, mut write: Write) {
+async fn write(client: &Client, mut write: Write) -> Result<(), Error> {
     let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
-    for _ in 0..WRITE_ATTEMPTS {
+    for _ in 1..WRITE_ATTEMPTS {
         match attempt(client, &write).await {
-            Ok(()) => return,
             // The event to patch has expired or is still being created.
             Err(error) if error.is_not_found() && write.patch.is_some() => write.patch = None,
             Err(error) if error.code() == 0 || matches!(error.code(), 429 | 500 | 503 | 504) => {
                 backoff.sleep().await;
             }
-            Err(error) => {
+            Err(error)
+                if error.is_not_found()
+                    || error.is_namespace_terminating()
+                    || error.is_already_exists() =>
+            {
                 tracing::debug!(path = write.path, error = stdx::chain(&error), "event rejected");
-                return;
+                return Ok(());
             }
+            result => return result,
         }
     }
-    tracing::debug!(path = write.path, attempts = WRITE_ATTEMPTS, "event not written");
+    attempt(client, &write).await
 }
 
 async fn attempt(client: &Client, write: &Write) -> Result<(), Error> {

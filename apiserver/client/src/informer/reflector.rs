@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use std::{sync::Arc, time::Duration};
-use stdx::backoff::Backoff;
+use stdx::{FailureLog, backoff::Backoff};
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -28,6 +28,7 @@ pub(super) struct Reflector {
     cache: Arc<dyn Fill>,
     state: State,
     initial_list: InitialList,
+    log: FailureLog,
 }
 
 /// Progress of a reflector.
@@ -58,7 +59,16 @@ impl Reflector {
         cache: Arc<dyn Fill>,
     ) -> Self {
         let (state, initial_list) = (State::Empty, InitialList::Streaming);
-        Self { client, resource, selection, accept, cache, state, initial_list }
+        Self {
+            client,
+            resource,
+            selection,
+            accept,
+            cache,
+            state,
+            initial_list,
+            log: FailureLog::new("watch"),
+        }
     }
 
     /// Never returns.
@@ -88,12 +98,13 @@ impl Reflector {
                     continue;
                 }
                 Err(error) => {
-                    tracing::debug!(error = stdx::chain(&error), "watch failed");
                     let is_first = !std::mem::replace(&mut has_failed, true);
                     // A connection that breaks under a good watch is no reason to wait.
                     if is_first && matches!(error, Error::Broken(_)) {
+                        tracing::debug!(error = stdx::chain(&error), "watch interrupted");
                         continue;
                     }
+                    self.log.failed(stdx::chain(&error));
                 }
             }
             tokio::time::sleep(backoff.next_delay().mul_f64(rand::random_range(0.75..1.25))).await;
@@ -173,6 +184,7 @@ impl Reflector {
 
     /// Applies the events of a watch until it ends.
     async fn follow(&mut self, mut watch: RawWatch) -> Result<(), Error> {
+        self.log.succeeded();
         while let Some(event) = watch.next().await {
             let (json, is_deleted) = match event {
                 Ok(Event::Added(json) | Event::Modified(json)) => (json, false),
