@@ -15,7 +15,8 @@ use crate::{
 /// Default filter for noisy targets: openraft warns of every late heartbeat and every failed connection to a member,
 /// and logs an error when a stopping member drops messages. The consensus crate logs what matters. The DNS server
 /// logs as configured in its Corefile.
-const NOISY_TARGETS: &str = "openraft=error,openraft::raft::raft_inner=off,dns=info";
+const NOISY_TARGETS: &str =
+    "openraft=error,openraft::raft::raft_inner=off,netlink_packet_route=error,dns=info";
 
 /// Kubernetes whose masters you can kill.
 ///
@@ -31,16 +32,15 @@ const NOISY_TARGETS: &str = "openraft=error,openraft::raft::raft_inner=off,dns=i
                         and some in the environment, as shown in the help of each command."
 )]
 pub(crate) struct Cli {
-    /// Log level (error, warn, info, debug, trace) or filter such as `info,store=debug`.
+    /// Log level (error, warn, info, debug, trace) or filter such as `info,store=debug` [default: info for services, else warn].
     #[arg(
         long,
         global = true,
         env = "TRIREME_LOG",
-        default_value = "warn,netlink_packet_route=error",
         value_name = "FILTER",
         help_heading = "Global options"
     )]
-    log: String,
+    log: Option<String>,
     /// Log format. `console` is an alias of text.
     #[arg(
         long,
@@ -57,7 +57,7 @@ pub(crate) struct Cli {
     pub command: Command,
     /// Warnings about the command line, logged once logging is initialised.
     #[arg(skip)]
-    pub warnings: Vec<&'static str>,
+    pub warnings: Vec<String>,
 }
 
 /// Log formats.
@@ -72,6 +72,9 @@ impl Cli {
     /// Initialises logging.
     pub(crate) fn init_log(&self) {
         stdx::telemetry::init(&self.log_filter(), self.log_format());
+        if self.command.is_service() {
+            tracing::info!(version = version::text(), "trireme starting");
+        }
         self.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     }
 
@@ -81,7 +84,11 @@ impl Cli {
             Command::Store(args) => args.log_filter(),
             _ => None,
         };
-        format!("{NOISY_TARGETS},{}", command_filter.as_deref().unwrap_or(&self.log))
+        let default = if self.command.is_service() { "info" } else { "warn" };
+        format!(
+            "{NOISY_TARGETS},{}",
+            command_filter.as_deref().or(self.log.as_deref()).unwrap_or(default)
+        )
     }
 
     /// The log format.
@@ -98,9 +105,10 @@ impl Cli {
 pub(crate) enum Command {
     Init(Box<machine::init::Args>),
     Join(Box<machine::join::Args>),
-    Service(machine::service::Args),
+    Rejoin(machine::rejoin::Args),
+    Service(machine::service_command::Args),
     Uninstall(machine::uninstall::Args),
-    Forget(machine::uninstall::ForgetArgs),
+    Forget(machine::forget::Args),
     Dev(dev::Args),
     Status(status::Args),
     Env(env::Args),
@@ -125,16 +133,32 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Whether the command runs until it is stopped, and reports through its log.
+    fn is_service(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(_)
+                | Self::Node(_)
+                | Self::Store(_)
+                | Self::Apiserver(_)
+                | Self::Controllers(_)
+                | Self::Scheduler(_)
+                | Self::Proxy(_)
+                | Self::Dns(_)
+        )
+    }
+
     /// Runs the command to completion.
     pub(crate) async fn run(self) -> Result<()> {
         match self {
             Self::Init(args) => Box::pin(machine::init::run(*args)).await,
             Self::Join(args) => Box::pin(machine::join::run(*args)).await,
-            Self::Service(args) => machine::service::run(args).await,
+            Self::Rejoin(args) => Box::pin(machine::rejoin::run(args)).await,
+            Self::Service(args) => Box::pin(machine::service_command::run(args)).await,
             Self::Uninstall(args) => Box::pin(machine::uninstall::run(args)).await,
-            Self::Forget(args) => Box::pin(machine::uninstall::forget(args)).await,
+            Self::Forget(args) => Box::pin(machine::forget::run(args)).await,
             Self::Dev(args) => dev::run(args).await,
-            Self::Status(args) => status::run(args).await,
+            Self::Status(args) => Box::pin(status::run(args)).await,
             Self::Env(args) => env::run(&args).await,
             Self::Kubeconfig(args) => kubeconfig::run(args).await,
             Self::Doctor(args) => Box::pin(doctor::run(args)).await,
@@ -174,15 +198,17 @@ pub(crate) fn parse() -> Result<Cli, ExitCode> {
         terminal::line(store::version());
         return Err(ExitCode::SUCCESS);
     }
-    let args = config_file::expand(prepared.args).map_err(failed)?;
     let mut command = Cli::command();
+    let config_file::Expanded { args, mut warnings } =
+        config_file::expand(prepared.args, &command).map_err(failed)?;
+    warnings.extend(prepared.warnings.iter().map(ToString::to_string));
     if !prepared.uses_environment {
         let without = |arg: clap::Arg| arg.env(None::<&str>);
         command = command.mut_subcommand("store", |store| store.mut_args(without));
     }
     let matches = command.try_get_matches_from(args);
     match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => Ok(Cli { warnings: prepared.warnings, ..cli }),
+        Ok(cli) => Ok(Cli { warnings, ..cli }),
         Err(error) => {
             let _ = error.print();
             Err(ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2)))
@@ -197,5 +223,43 @@ mod tests {
     #[test]
     fn the_command_line_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn services_log_at_info_and_other_commands_at_warn() {
+        for (line, level) in [
+            ("server", "info"),
+            ("node", "info"),
+            ("status", "warn"),
+            ("node --log=error", "error"),
+        ] {
+            let filter =
+                Cli::parse_from(["trireme"].into_iter().chain(line.split(' '))).log_filter();
+            assert_eq!(filter.rsplit(',').next(), Some(level), "{line}");
+        }
+    }
+
+    #[test]
+    fn false_in_a_config_file_turns_off_every_flag_that_is_on_by_default() {
+        let (program, file) = (Cli::command(), tempfile::NamedTempFile::new().unwrap());
+        let config = format!("--config={}", file.path().display());
+        let mut checked = Vec::new();
+        for command in program.get_subcommands() {
+            let is_on = |flag: &&clap::Arg| flag.get_default_values() == ["true"];
+            for name in command.get_arguments().filter(is_on).filter_map(clap::Arg::get_long) {
+                std::fs::write(&file, format!("{name}: false")).unwrap();
+                let args = ["trireme", command.get_name(), &config].map(Into::into).to_vec();
+                let args = config_file::expand(args, &program).unwrap().args;
+                assert_eq!(args[2..], [format!("--{name}=false").as_str()]);
+                checked.push(name);
+            }
+        }
+        assert!(checked.contains(&"enable-priority-and-fairness"), "{checked:?}");
+        std::fs::write(&file, "anonymous-auth: false").unwrap();
+        let args = ["trireme", "server", &config].map(Into::into).to_vec();
+        assert_eq!(
+            config_file::expand(args, &program).unwrap().args[2..],
+            ["--anonymous-auth=false"]
+        );
     }
 }

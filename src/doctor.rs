@@ -1,4 +1,4 @@
-//! `trireme doctor`: preflight checks of this machine, which `init` and `join` run too.
+//! `trireme doctor`: preflight checks of this machine, which `init` and `join` run too, and the health of its services.
 
 mod checks;
 
@@ -7,7 +7,12 @@ use serde::Serialize;
 use std::time::Duration;
 
 use self::checks::CHECKS;
+use crate::machine::{
+    files,
+    health::{self, Problem},
+};
 use crate::terminal::{self, Output};
+use crate::{status, target_cluster};
 
 /// Check whether this machine can run a cluster, and how to fix what is wrong.
 #[derive(Debug, clap::Args)]
@@ -72,8 +77,13 @@ struct Row {
 
 /// Runs all checks and prints the results.
 pub(crate) async fn run(args: Args) -> Result<()> {
-    let purpose = Purpose { master: !args.node_only, node: !args.no_node };
-    let rows = examine(purpose).await;
+    let may_have = |config: &str| !files::is_member() || files::config(config).exists();
+    let purpose = Purpose {
+        master: !args.node_only && may_have("server.yaml"),
+        node: !args.no_node && may_have("node.yaml"),
+    };
+    let mut rows = examine(purpose).await;
+    rows.extend(examine_services().await);
     match args.output {
         Output::Json => terminal::line(serde_json::to_string_pretty(&rows)?),
         Output::Text => rows.iter().for_each(|row| terminal::line(text(row))),
@@ -104,6 +114,22 @@ async fn examine(purpose: Purpose) -> Vec<Row> {
         rows.push(Row { name: check.name, finding: (check.examine)(purpose).await });
     }
     rows
+}
+
+/// A row for each service that is set up, and on a master one for the cluster.
+async fn examine_services() -> Vec<Row> {
+    let row = |name, result: Result<&str, Problem>| Row {
+        name,
+        finding: result
+            .map_or_else(|problem| Finding::error(problem.cause, problem.remedy), Finding::good),
+    };
+    let cluster = async { status::report(&target_cluster::open(None).await?).await };
+    let (services, cluster) = tokio::join!(health::of_machine(), Box::pin(cluster));
+    let services = services
+        .into_iter()
+        .map(|(service, result)| row(service.command(), result.map(|()| "running and ready")));
+    // Without a report this is no master, or the row of its server has the cause.
+    services.chain(cluster.ok().map(|report| row("cluster", report.health()))).collect()
 }
 
 fn text(row: &Row) -> String {

@@ -1,12 +1,15 @@
 //! `trireme status`: state of members, nodes and leaders, as reported by each member.
 
-use anyhow::{Context, Result};
+mod verdict;
+
+use anyhow::{Context, Result, ensure};
 use client::Client;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::jiff::Timestamp;
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use proto::etcdserverpb::{StatusRequest, StatusResponse};
+use proto::etcdserverpb::{MemberListRequest, StatusRequest, StatusResponse};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,16 +17,20 @@ use std::time::Duration;
 use stdx::tls::ClientTls;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::machine::setup::is_ready;
+use self::verdict::{Health, Verdict};
+use crate::machine::health::{self, Problem, in_time};
+use crate::machine::{files, setup::is_ready, store_members::is_unanswered};
 use crate::target_cluster::{self, Master, Process, TargetCluster};
 use crate::terminal;
 
-/// Timeout of a member's response.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for connecting to a member.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Leases of the components whose leaders are shown.
 const LEADER_LEASES: [&str; 2] = ["kube-scheduler", "kube-controller-manager"];
 
-/// Show members, nodes and leaders of a cluster.
+/// Show the health, members, nodes and leaders of a cluster; on a node, the health of that node.
+///
+/// Exits with 1 unless the cluster is healthy. With `-o json` it does so only without a quorum: read `health`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Data directory of a dev cluster [default: the cluster of this master].
@@ -42,8 +49,10 @@ enum Output {
 }
 
 /// Everything that is shown; also the schema of the JSON output.
-#[derive(Debug, Serialize)]
-struct Report {
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Report {
+    #[serde(flatten)]
+    verdict: Verdict,
     members: Vec<MemberRow>,
     nodes: Vec<NodeRow>,
     /// Component → identity of its leader; `null` without a leader or if no API server responds.
@@ -51,14 +60,22 @@ struct Report {
 }
 
 /// A member of the store.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct MemberRow {
     name: String,
     /// Member ID, hexadecimal as in etcdctl; empty if the member does not respond.
     id: String,
     pid: Option<i32>,
-    /// leader, follower or learner; `down` without a process, `unreachable` without a response.
+    /// leader, follower or learner; `no-quorum` without a leader, `down` without a process, `unreachable` without a response.
     role: &'static str,
+    #[serde(skip)]
+    is_learner: bool,
+    /// Whether a linearizable read succeeded there, which proves a quorum.
+    #[serde(skip)]
+    has_quorum: bool,
+    /// Reason why its API server is not ready.
+    #[serde(skip)]
+    api_error: Option<String>,
     applied_index: Option<u64>,
     raft_term: Option<u64>,
     cut: bool,
@@ -115,28 +132,104 @@ struct NodeRow {
 
 /// Collects and prints the status.
 pub(crate) async fn run(args: Args) -> Result<()> {
-    let report = report(&target_cluster::open(args.data_dir.as_deref()).await?).await?;
+    let is_installed =
+        args.data_dir.is_none() && files::is_member() && nix::unistd::geteuid().is_root();
+    let report = match target_cluster::open(args.data_dir.as_deref()).await {
+        Ok(target) => report(&target).await?,
+        Err(error) if is_installed => {
+            let error = files::config("server.yaml").exists().then_some(error);
+            Report {
+                verdict: Verdict::of_machine(health::of_machine().await, error),
+                ..Report::default()
+            }
+        }
+        Err(error) => return Err(error),
+    };
+    let Verdict { health, summary, problems, .. } = &report.verdict;
     match args.output {
         Output::Json => terminal::line(serde_json::to_string_pretty(&report)?),
-        Output::Table => table(&report),
+        Output::Table => {
+            terminal::line(summary);
+            problems.iter().for_each(terminal::line);
+            table(&report);
+        }
     }
+    // Programs poll the JSON during a failover, and take an exit code for a missing answer.
+    let is_answer = matches!(args.output, Output::Json)
+        && *health == Health::Degraded
+        && !report.members.is_empty();
+    ensure!(*health == Health::Healthy || is_answer, "{summary}");
     Ok(())
 }
 
-async fn report(target: &TargetCluster) -> Result<Report> {
+impl Report {
+    /// Summary of a healthy cluster, or else its first problem.
+    pub(crate) fn health(&self) -> Result<&str, Problem> {
+        let Verdict { summary, problems, .. } = &self.verdict;
+        match problems.first() {
+            Some(first) => Err(Problem::new(format!("{summary}: {}", first.cause), &first.remedy)),
+            None => Ok(summary),
+        }
+    }
+
+    /// Whether a master's member of the store responds.
+    pub(crate) fn responds(&self, name: &str) -> bool {
+        self.members.iter().any(|member| member.name == name && !member.id.is_empty())
+    }
+
+    pub(crate) fn ensure_quorum(&self) -> Result<()> {
+        ensure!(
+            self.verdict.health != Health::NoQuorum,
+            "{}; see: trireme status",
+            self.verdict.summary
+        );
+        Ok(())
+    }
+
+    /// Fails if the other masters would lose their quorum with the removal of this one.
+    pub(crate) fn ensure_dispensable(&self, name: &str) -> Result<()> {
+        ensure!(
+            verdict::is_dispensable(&self.members, name),
+            "the cluster would have no quorum without {name}: first start the masters that are down, or remove them \
+             with `trireme forget`; see: trireme status"
+        );
+        Ok(())
+    }
+}
+
+/// Asks all masters for their state.
+pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
     let tls = &tls(&target.store_pki)?;
     let asked = target.masters.iter().map(|master| async move {
-        let (status, metrics) = tokio::join!(ask(master, tls), metrics(&target.store_pki, master));
-        status.map(|status| (status, metrics.unwrap_or_default()))
+        let Some((status, has_quorum)) = ask(master, tls).await else {
+            return member(master, None);
+        };
+        let ready = async {
+            if has_quorum {
+                health::api_server(&target.kubeconfig, &master.api_url).await
+            } else {
+                Ok(())
+            }
+        };
+        let (metrics, ready) = tokio::join!(metrics(&target.store_pki, master), ready);
+        let row = member(master, Some((status, metrics.unwrap_or_default())));
+        let role = if has_quorum || row.is_learner { row.role } else { "no-quorum" };
+        MemberRow {
+            role,
+            has_quorum,
+            api_error: ready.err().map(|error| format!("{error:#}")),
+            ..row
+        }
     });
-    let responses = futures::future::join_all(asked).await;
-    let members =
-        target.masters.iter().zip(responses).map(|(master, response)| member(master, response));
-    let members = members.collect();
-    let client = Client::from_kubeconfig(&target.kubeconfig)?;
+    let members = futures::future::join_all(asked).await;
+    let client = &Client::from_kubeconfig(&target.kubeconfig)?;
     let options = client::ListOptions::default();
-    let list = client.list::<Node>("", &options);
-    let list = tokio::time::timeout(TIMEOUT * 3, list).await.ok().and_then(Result::ok);
+    let leaders = futures::future::join_all(LEADER_LEASES.map(async |name| {
+        let lease = in_time(client.get::<Lease>("kube-system", name)).await.ok();
+        (name, lease.map(|lease| lease.spec?.holder_identity.filter(|holder| !holder.is_empty())))
+    }));
+    let (list, leaders) = tokio::join!(in_time(client.list::<Node>("", &options)), leaders);
+    let list_error = list.as_ref().err().map(|error| stdx::chain(error));
     let found: BTreeMap<String, bool> = list
         .into_iter()
         .flat_map(|list| list.items)
@@ -150,15 +243,18 @@ async fn report(target: &TargetCluster) -> Result<Report> {
         let ready = found.get(&name).copied().unwrap_or_default();
         NodeRow { name, pid, ready, cut }
     });
-    let nodes = nodes.collect();
-    let mut leaders = BTreeMap::new();
-    for name in LEADER_LEASES {
-        let lease = client.get::<Lease>("kube-system", name);
-        let lease = tokio::time::timeout(TIMEOUT, lease).await.ok().and_then(Result::ok);
-        let holder = lease.and_then(|lease| lease.spec?.holder_identity);
-        leaders.insert(name, holder.filter(|holder| !holder.is_empty()));
-    }
-    Ok(Report { members, nodes, leaders })
+    let nodes: Vec<NodeRow> = nodes.collect();
+    // A component that was turned off has no Lease.
+    let vacant: Vec<&str> =
+        leaders.iter().filter(|(_, lease)| *lease == Some(None)).map(|(name, _)| *name).collect();
+    let verdict = Verdict::of_cluster(
+        &members,
+        list_error.map_or(Ok(&nodes[..]), Err),
+        &vacant,
+        target.nodes.is_some(),
+    );
+    let leaders = leaders.into_iter().map(|(name, lease)| (name, lease.flatten())).collect();
+    Ok(Report { verdict, members, nodes, leaders })
 }
 
 fn member(master: &Master, response: Option<(StatusResponse, String)>) -> MemberRow {
@@ -179,6 +275,9 @@ fn member(master: &Master, response: Option<(StatusResponse, String)>) -> Member
         id: id.map(|id| format!("{id:x}")).unwrap_or_default(),
         pid: process.pid,
         role,
+        is_learner: master.is_learner || role == "learner",
+        has_quorum: false,
+        api_error: None,
         applied_index: response.as_ref().map(|response| response.raft_applied_index),
         raft_term: response.as_ref().map(|response| response.raft_term),
         cut: process.cut,
@@ -199,13 +298,23 @@ fn tls(pki: &Path) -> Result<ClientTlsConfig> {
         .identity(Identity::from_pem(read("client.crt")?, read("client.key")?)))
 }
 
-/// Status of a member; `None` if it does not respond in time.
-async fn ask(master: &Master, tls: &ClientTlsConfig) -> Option<StatusResponse> {
+/// Status of a member, and whether it has a quorum; `None` if it does not respond in time.
+async fn ask(master: &Master, tls: &ClientTlsConfig) -> Option<(StatusResponse, bool)> {
     let endpoint = Endpoint::from_shared(master.client_url.clone()).ok()?;
-    let endpoint = endpoint.tls_config(tls.clone()).ok()?.connect_timeout(TIMEOUT).timeout(TIMEOUT);
-    let channel = endpoint.connect().await.ok()?;
-    let response = MaintenanceClient::new(channel).status(StatusRequest {}).await;
-    response.ok().map(tonic::Response::into_inner)
+    let endpoint = endpoint
+        .tls_config(tls.clone())
+        .ok()?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(health::TIMEOUT);
+    let channel = tokio::time::timeout(health::TIMEOUT, endpoint.connect()).await.ok()?.ok()?;
+    let read = ClusterClient::new(channel.clone())
+        .member_list(MemberListRequest { linearizable: true })
+        .await;
+    let status = MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner();
+    // With authentication the read may be refused; then the member's own view counts.
+    let has_quorum =
+        read.map_or_else(|error| !is_unanswered(&error) && status.leader != 0, |_| true);
+    Some((status, has_quorum))
 }
 
 /// Metrics of a member; `None` if it does not respond in time.
@@ -221,7 +330,7 @@ async fn metrics(pki: &Path, master: &Master) -> Option<String> {
     let tls = client::Tls::Files(tls);
     let config = client::Config { servers, tls, ..client::Config::default() };
     let client = Client::remote(config).ok()?;
-    tokio::time::timeout(TIMEOUT, client.text("/metrics")).await.ok()?.ok()
+    in_time(client.text("/metrics")).await.ok()
 }
 
 /// Formats a size in MiB.
@@ -254,6 +363,10 @@ fn stores(report: &Report) {
 }
 
 fn table(report: &Report) {
+    if report.members.is_empty() {
+        return;
+    }
+    terminal::line("");
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
     let pid = |pid: Option<i32>| pid.map_or_else(|| "-".to_owned(), |pid| pid.to_string());
     let cut = |cut: bool| if cut { "disconnected" } else { "" };

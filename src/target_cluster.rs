@@ -26,6 +26,8 @@ pub(crate) struct Master {
     pub name: String,
     pub api_url: String,
     pub client_url: String,
+    /// Whether its member has no vote yet.
+    pub is_learner: bool,
     /// Its process, if it runs in a dev cluster.
     pub process: Option<Process>,
 }
@@ -52,6 +54,9 @@ pub(crate) async fn open(data_dir: Option<&Path>) -> Result<TargetCluster> {
     match data_dir {
         Some(dir) => of_dev(dir),
         None if files::kubeconfig("admin").exists() => of_this_machine().await,
+        None if files::is_member() && !nix::unistd::geteuid().is_root() => {
+            bail!("this command must run as root")
+        }
         None => bail!(
             "this machine is not a master: run this on a master, or select a dev cluster with --data-dir"
         ),
@@ -65,6 +70,7 @@ fn of_dev(dir: &Path) -> Result<TargetCluster> {
         name: host.name.clone(),
         api_url: host.url(),
         client_url: host.client_url(),
+        is_learner: false,
         process: Some(Process::of(&running, &host.name)),
     };
     let node = |host: &dev::layout::Host| {
@@ -97,7 +103,7 @@ async fn of_this_machine() -> Result<TargetCluster> {
         let client_url = client_url.unwrap_or_else(|| on_port(&at, CLIENT_PORT));
         let api = api_urls.iter().find(|url| url.host() == at.host());
         let api_url = api.map_or_else(|| on_port(&at, API_PORT), url_text);
-        Some(Master { name, api_url, client_url, process: None })
+        Some(Master { name, api_url, client_url, is_learner: member.is_learner, process: None })
     });
     Ok(TargetCluster { masters: all.collect(), kubeconfig, store_pki, nodes: None })
 }

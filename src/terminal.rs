@@ -37,6 +37,17 @@ pub(crate) fn error(error: &anyhow::Error) {
     note(format_args!("error: {error:#}"));
 }
 
+/// Asks whether to continue after a warning; fails unless the answer is yes.
+pub(crate) fn confirm(warning: &str) -> anyhow::Result<()> {
+    use std::io::IsTerminal;
+    anyhow::ensure!(std::io::stdin().is_terminal(), "{warning}: confirm with --yes");
+    note(format_args!("Warning: {warning}. Continue? [y/N]"));
+    let mut response = String::new();
+    std::io::stdin().read_line(&mut response)?;
+    anyhow::ensure!(matches!(response.trim(), "y" | "Y" | "yes"), "cancelled");
+    Ok(())
+}
+
 /// Progress of a command: prints each completed step with its duration.
 pub(crate) struct Steps {
     started: Instant,

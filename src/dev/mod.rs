@@ -286,8 +286,6 @@ fn master_flags(args: &Args) -> Vec<String> {
     flags.extend(args.components.iter().map(|list| format!("--components={list}")));
     if let Ok(log) = std::env::var("TRIREME_HOST_LOG") {
         flags.push(format!("--log={log}"));
-    } else {
-        flags.push("--log=info,openraft=warn,netlink_packet_route=error".to_owned());
     }
     flags.extend(args.server_flag.iter().cloned());
     flags

@@ -87,7 +87,7 @@ fn ports(purpose: Purpose) -> Finding {
     requested.extend(purpose.node.then_some(AGENT_PORT));
     let list = |ports: &[u16]| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
     if files::is_member() {
-        return Finding::good(format!("{} are used by this machine's services", list(&requested)));
+        return Finding::good(format!("{} are for this machine's services", list(&requested)));
     }
     let is_taken = |port: &u16| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err();
     let taken: Vec<u16> = requested.iter().copied().filter(is_taken).collect();
@@ -267,8 +267,12 @@ fn firewall(purpose: Purpose) -> Finding {
     let Some(rules) = output_of("nft", &["list", "chains"]) else {
         return Finding::good("no nftables rules found");
     };
-    if !drops_input(&rules) {
-        return Finding::good("incoming packets are accepted by default");
+    let forwarding = (purpose.node && drops(&rules, "forward")).then_some(
+        "; forwarded packets are dropped by default, so the node adds rules for those of Pods",
+    );
+    let forwarding = forwarding.unwrap_or_default();
+    if !drops(&rules, "input") {
+        return Finding::good(format!("incoming packets are accepted by default{forwarding}"));
     }
     let mut ports = Vec::new();
     if purpose.master {
@@ -278,7 +282,7 @@ fn firewall(purpose: Purpose) -> Finding {
         ports.push(AGENT_PORT.to_string());
     }
     Finding::warning(
-        "incoming packets are dropped by default",
+        format!("incoming packets are dropped by default{forwarding}"),
         format!(
             "allow TCP {} and UDP {} (Pod network across routers) from other machines of the cluster",
             ports.join(", "),
@@ -287,9 +291,11 @@ fn firewall(purpose: Purpose) -> Finding {
     )
 }
 
-/// Whether a chain at hook `input` has policy drop.
-fn drops_input(chains: &str) -> bool {
-    chains.lines().any(|line| line.contains("hook input") && line.contains("policy drop"))
+/// Whether a chain at a hook has policy drop.
+fn drops(chains: &str, hook: &str) -> bool {
+    chains
+        .lines()
+        .any(|line| line.contains(&format!("hook {hook}")) && line.contains("policy drop"))
 }
 
 fn certificates() -> Finding {
@@ -317,8 +323,8 @@ mod tests {
                 "table inet filter {{\n\tchain input {{\n\t\ttype filter hook input priority filter; policy {policy};\n\t}}\n}}"
             )
         };
-        assert!(drops_input(&chain("drop")));
-        assert!(!drops_input(&chain("accept")));
-        assert!(!drops_input(&chain("drop").replace("hook input", "hook forward")));
+        assert!(drops(&chain("drop"), "input"));
+        assert!(!drops(&chain("accept"), "input"));
+        assert!(!drops(&chain("drop"), "forward"));
     }
 }

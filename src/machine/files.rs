@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Map, Value};
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// Default directory of images, containers, volumes and logs.
@@ -81,6 +80,14 @@ pub(crate) fn admin_kubeconfig(given: Option<PathBuf>) -> Result<PathBuf> {
 /// Values of a command's flags by name, as in a config file.
 pub(crate) type Flags = Map<String, Value>;
 
+/// Reads the config file of a command.
+pub(super) fn read_flags(command: &str) -> Result<Value> {
+    let path = config(&format!("{command}.yaml"));
+    let text =
+        stdx::file::read_text(&path).with_context(|| format!("reading {}", path.display()))?;
+    serde_yaml_ng::from_str(&text).with_context(|| path.display().to_string())
+}
+
 /// Writes the flags of a command to its config file in a directory; returns the path.
 pub(crate) fn write_flags(dir: &Path, command: &str, flags: Flags) -> Result<PathBuf> {
     let text = serde_yaml_ng::to_string(&Value::Object(flags))?;
@@ -92,79 +99,4 @@ pub(crate) fn write_flags(dir: &Path, command: &str, flags: Flags) -> Result<Pat
 
 pub(super) fn write(path: &Path, text: &[u8]) -> Result<()> {
     stdx::pki::write_secret(path, text).with_context(|| format!("writing {}", path.display()))
-}
-
-/// Data that `trireme uninstall` can keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Keep {
-    Volumes,
-    Images,
-    Store,
-    Logs,
-}
-
-impl Keep {
-    pub(super) fn paths(self) -> &'static [&'static str] {
-        match self {
-            Self::Volumes => &["/var/lib/trireme/node/volumes"],
-            Self::Images => &["/var/lib/trireme/node/images"],
-            Self::Store => &["/var/lib/trireme/raft", "/var/lib/trireme/store"],
-            Self::Logs => &[LOG_DIR],
-        }
-    }
-}
-
-/// Removes all files of this machine's cluster, except the data to keep.
-pub(crate) fn remove_all(keep: &[Keep]) -> Result<()> {
-    let kept: Vec<&Path> = keep.iter().flat_map(|keep| keep.paths()).map(Path::new).collect();
-    for folder in [STATE_DIR, CONFIG_DIR, LOG_DIR, RUN_DIR] {
-        remove(Path::new(folder), &kept).with_context(|| format!("removing {folder}"))?;
-    }
-    Ok(())
-}
-
-/// Removes a directory recursively, except the paths to keep.
-fn remove(path: &Path, kept: &[&Path]) -> std::io::Result<()> {
-    if kept.contains(&path) {
-        return Ok(());
-    }
-    let removed = match std::fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => {
-            let mut entries = std::fs::read_dir(path)?.flatten();
-            entries.try_for_each(|entry| remove(&entry.path(), kept))?;
-            if kept.iter().any(|kept| kept.starts_with(path)) {
-                return Ok(());
-            }
-            std::fs::remove_dir(path)
-        }
-        Ok(_) => std::fs::remove_file(path),
-        Err(error) => Err(error),
-    };
-    match removed {
-        // The directory may be a mount point of the administrator.
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ResourceBusy) => {
-            Ok(())
-        }
-        removed => removed,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_to_keep_are_not_removed() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let file = |name: &str| dir.path().join(name);
-        for name in ["node/volumes/a", "node/images/b", "store/c"] {
-            write(&file(name), b"").expect("written");
-        }
-        remove(dir.path(), &[&file("node/volumes")]).expect("removed");
-        assert!(file("node/volumes/a").exists());
-        assert!(!file("node/images").exists() && !file("store").exists());
-        remove(dir.path(), &[]).expect("removed");
-        assert!(!dir.path().exists());
-        remove(dir.path(), &[]).expect("it is gone already");
-    }
 }

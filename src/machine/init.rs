@@ -11,7 +11,7 @@ use super::ports::Ports;
 use super::service::System;
 use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
-use super::{address, files, installation, uninstall};
+use super::{address, files, installation, retry};
 use crate::doctor::{self, Purpose};
 use crate::terminal::{self, Output, Steps};
 
@@ -56,6 +56,11 @@ impl MachineFlags {
     /// This machine. Its address defaults to the source address of the route to `other`.
     pub(super) fn machine(&self, other: Option<IpAddr>) -> Result<Machine> {
         let address = self.advertise_address.or_else(|| address::source_address(other));
+        if let Some(address) = address.filter(|address| !address::is_own(*address)) {
+            bail!(
+                "this machine doesn't have the address {address} of --advertise-address; see: ip address"
+            );
+        }
         Ok(Machine {
             name: self.name.clone().map_or_else(files::own_name, Ok)?,
             address: address.context("no route to other machines: set --advertise-address")?,
@@ -76,6 +81,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         );
     }
     doctor::preflight(Purpose { master: true, node: !args.machine.no_node }).await?;
+    args.machine.machine(None)?;
     installation::prepare().await?;
     let created = tokio::select! {
         created = create_and_report(&args) => created,
@@ -102,7 +108,7 @@ pub(super) async fn interrupted() {
 /// Reverts an unfinished `init` or `join`: stops services and removes files, except logs and data that existed
 /// before.
 pub(super) async fn revert() {
-    if let Err(error) = uninstall::clear(&installation::kept()).await {
+    if let Err(error) = installation::revert().await {
         terminal::note(format!("cleanup failed: {error:#}; try again with: trireme uninstall"));
     }
 }
@@ -121,7 +127,7 @@ pub(crate) async fn create_cluster(
     machine.start_server(settings, &InitialCluster::New(members))?;
     machine.until_api_ready().await?;
     let client = Client::from_kubeconfig(machine.kubeconfig("admin"))?;
-    settings.publish(&client).await?;
+    retry::requests(|| settings.publish(&client)).await?;
     steps.done(format!("master {name} at {address}"));
     let (urls, ca_pem) = (vec![machine.api_url()], authorities.cluster_pem());
     if machine.runs_pods {
@@ -136,8 +142,9 @@ async fn create_and_report(args: &Args) -> Result<()> {
     let mut steps = Steps::start();
     let machine = args.machine.machine(None)?;
     let (client, masters) = create_cluster(&machine, &args.settings, &mut steps).await?;
-    let server = create(&client, &masters, Some(&machine.pki()), JOIN_STRING_TTL).await?;
-    let node = create(&client, &masters, None, JOIN_STRING_TTL).await?;
+    let pki = machine.pki();
+    let server = retry::requests(|| create(&client, &masters, Some(&pki), JOIN_STRING_TTL)).await?;
+    let node = retry::requests(|| create(&client, &masters, None, JOIN_STRING_TTL)).await?;
     let (server, node) = (format!("trireme join {server}"), format!("trireme join {node}"));
     let kubeconfig = machine.kubeconfig("admin");
     let kubeconfig = kubeconfig.display();

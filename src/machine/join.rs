@@ -10,7 +10,6 @@ use stdx::pki::public_key_hash;
 use tokio::time::Instant;
 
 use super::init::{MachineFlags, interrupted, revert};
-use super::installation;
 use super::join_string::{JoinString, Role, create::CLUSTER_INFO};
 use super::ports::{CLIENT_PORT, url};
 use super::service::Service;
@@ -18,6 +17,7 @@ use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
 use super::shared_certificates::SharedCertificates;
 use super::store_members::StoreMembers;
+use super::{installation, retry};
 use crate::doctor::{self, Purpose};
 use crate::terminal::{self, Output, Steps};
 
@@ -129,7 +129,16 @@ async fn discover(string: &JoinString) -> Result<String> {
     let token = string.bootstrap_token()?;
     let end = Instant::now() + SIGNATURE_TIMEOUT;
     let info = loop {
-        let info = client.request(Method::GET, CLUSTER_INFO, None).await;
+        let info = retry::requests(|| async {
+            match client.request(Method::GET, CLUSTER_INFO, None).await {
+                // More likely a wrong address or a firewall than a slow master.
+                Err(error @ client::Error::Unreachable(_)) if Instant::now() > end => {
+                    Err(anyhow!(stdx::chain(&error)))
+                }
+                info => Ok(info?),
+            }
+        });
+        let info = info.await;
         let info = info.with_context(|| {
             format!("requesting cluster-info from {}", string.servers.join(", "))
         })?;
@@ -177,14 +186,15 @@ pub(crate) async fn join(
         token: Some(string.token.clone()),
         ..client::Config::default()
     })?;
-    let settings = Settings::read(&client).await?;
+    let settings = retry::requests(|| Settings::read(&client)).await?;
     let (servers, token) = match string.role {
         Role::Node => (string.servers.clone(), Some(string.token.clone())),
         Role::Server => {
             let key = string.key.as_deref();
             let key = key.context("this join string has no encryption key for masters")?;
+            let token = string.bootstrap_token()?;
             let shared =
-                SharedCertificates::fetch(&client, &string.bootstrap_token()?, key).await?;
+                retry::requests(|| SharedCertificates::fetch(&client, &token, key)).await?;
             shared.write(&machine.pki())?;
             machine.issue_master_certificates(&settings, &string.servers)?;
             steps.done("certificates");
@@ -212,11 +222,8 @@ async fn join_store(
     let mut store = StoreMembers::connect(&machine.pki().join("etcd"), store_urls).await?;
     let (id, all) = store.add_learner(&machine.peer_url()).await?;
     let (store, _) = joined.member.insert((store, id));
-    let mut members = vec![(machine.name.clone(), machine.peer_url())];
-    for member in all.into_iter().filter(|member| !member.name.is_empty()) {
-        members.extend(member.peer_urls.into_iter().map(|url| (member.name.clone(), url)));
-    }
-    machine.start_server(settings, &InitialCluster::Existing(members))?;
+    machine
+        .start_server(settings, &InitialCluster::joined(&machine.name, &machine.peer_url(), all))?;
     tokio::select! {
         promoted = store.promote(id) => promoted,
         error = machine.exited(Service::Server) => Err(error),

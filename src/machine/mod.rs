@@ -12,16 +12,23 @@
 
 pub(crate) mod address;
 pub(crate) mod files;
+pub(crate) mod forget;
+pub(crate) mod health;
 pub(crate) mod init;
 pub(crate) mod installation;
 pub(crate) mod join;
 pub(crate) mod join_string;
 pub(crate) mod pki;
 pub(crate) mod ports;
+pub(crate) mod rejoin;
+mod removal;
 pub(crate) mod restored_store;
+mod retry;
 pub(crate) mod service;
+pub(crate) mod service_command;
 pub(crate) mod settings;
 pub(crate) mod setup;
 mod shared_certificates;
+mod store_files;
 pub(crate) mod store_members;
 pub(crate) mod uninstall;

@@ -23,40 +23,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between two checks whether a process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Start, stop or restart the cluster services of this machine.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    action: Action,
-}
-
-/// Actions on the services.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Action {
-    /// Start the services that `init` or `join` set up.
-    Start,
-    /// Stop the services. Containers keep running.
-    Stop,
-    /// Restart the services, for example after an upgrade. Containers keep running.
-    Restart,
-    /// Restart only the services that are running.
-    TryRestart,
-}
-
-/// Runs the action on the services of this machine.
-pub(crate) async fn run(args: Args) -> Result<()> {
-    for service in [Service::Server, Service::Node].into_iter().filter(|one| one.is_set_up()) {
-        let is_running = service.is_running();
-        if args.action == Action::TryRestart && !is_running {
-            continue;
-        }
-        if args.action != Action::Start {
-            service.stop().await?;
-        }
-        if args.action != Action::Stop && (args.action != Action::Start || !is_running) {
-            service.start()?;
-        }
-    }
-    Ok(())
+/// Services that `init` or `join` has set up.
+pub(super) fn set_up() -> Vec<Service> {
+    [Service::Server, Service::Node].into_iter().filter(|one| one.is_set_up()).collect()
 }
 
 /// Whether any service is running.
@@ -87,16 +56,15 @@ impl ServiceManager for System {
 
     fn has_failed(&self, service: Service) -> bool {
         match Path::new(SYSTEMD).exists() {
-            true => service.query_unit("is-failed"),
+            // systemd restarts the service for ever, so its unit is seldom `failed`.
+            true => matches!(service.property("SubState").as_str(), "failed" | "auto-restart"),
             false => !service.is_running(),
         }
     }
 
     fn failure(&self, service: Service) -> String {
         let text = format!("the {service:?} service is not ready; see: {}", service.log_command());
-        // Without systemd, a service that exited has its reason in the last line of its log.
-        let log = std::fs::read_to_string(service.log()).unwrap_or_default();
-        match log.lines().last().and_then(|line| line.strip_prefix("error: ")) {
+        match service.exit_reason() {
             Some(reason) => format!("{text}\nit exited with: {reason}"),
             None => text,
         }
@@ -142,7 +110,7 @@ impl Service {
     }
 
     /// Command that shows the log of the service.
-    fn log_command(self) -> String {
+    pub(super) fn log_command(self) -> String {
         if Path::new(SYSTEMD).exists() {
             format!("journalctl -u {}", self.unit())
         } else {
@@ -151,7 +119,7 @@ impl Service {
     }
 
     /// Starts the service, now and at boot.
-    fn start(self) -> Result<()> {
+    pub(super) fn start(self) -> Result<()> {
         let program = std::env::current_exe().context("finding the path of this program")?;
         if Path::new(SYSTEMD).exists() { self.enable(&program) } else { self.spawn(&program) }
     }
@@ -193,7 +161,8 @@ impl Service {
     #[allow(clippy::disallowed_methods, reason = "waits for the kernel, milliseconds at most")]
     fn spawn(self, program: &Path) -> Result<()> {
         let log = self.log();
-        std::fs::create_dir_all(LOG_DIR).with_context(|| format!("creating {LOG_DIR}"))?;
+        stdx::file::create_private_dir(Path::new(LOG_DIR))
+            .with_context(|| format!("creating {LOG_DIR}"))?;
         let output = OpenOptions::new().create(true).append(true).open(&log);
         let output = output.with_context(|| format!("opening {}", log.display()))?;
         let config = files::config(&format!("{}.yaml", self.command()));
@@ -223,26 +192,50 @@ impl Service {
     }
 
     /// Whether `init` or `join` set up this service.
-    fn is_set_up(self) -> bool {
+    pub(super) fn is_set_up(self) -> bool {
         files::config(&format!("{}.yaml", self.command())).exists()
     }
 
-    /// Whether the service is running.
+    /// Whether the service is running, or about to be restarted.
     pub(super) fn is_running(self) -> bool {
         match Path::new(SYSTEMD).exists() {
-            true => self.query_unit("is-active"),
+            true => matches!(
+                self.property("ActiveState").as_str(),
+                "active" | "activating" | "deactivating"
+            ),
             false => self.process().is_some_and(|pid| !has_exited(pid)),
         }
     }
 
-    /// Runs `systemctl VERB` on the unit; returns whether it succeeded.
-    fn query_unit(self, verb: &str) -> bool {
-        let status = Command::new("systemctl").args([verb, "--quiet", &self.unit()]).status();
-        status.is_ok_and(|status| status.success())
+    /// Property of the systemd unit; empty if it can't be read.
+    fn property(self, name: &str) -> String {
+        output(Command::new("systemctl").args([
+            "show",
+            "--value",
+            "--property",
+            name,
+            &self.unit(),
+        ]))
+    }
+
+    /// Error with which the service exited: the last line that it wrote.
+    pub(super) fn exit_reason(self) -> Option<String> {
+        let line = match Path::new(SYSTEMD).exists() {
+            true => output(Command::new("journalctl").args([
+                "-n1",
+                "-ocat",
+                "-t",
+                "trireme",
+                "-u",
+                &self.unit(),
+            ])),
+            false => output(Command::new("tail").arg("-n1").arg(self.log())),
+        };
+        line.strip_prefix("error: ").map(str::to_owned)
     }
 
     /// Stops the service until it is started again or the machine reboots.
-    async fn stop(self) -> Result<()> {
+    pub(super) async fn stop(self) -> Result<()> {
         match Path::new(SYSTEMD).exists() {
             true => systemctl(&["stop", &self.unit()]),
             false => self.terminate().await,
@@ -291,6 +284,12 @@ fn command_line(pid: Pid) -> Vec<Vec<u8>> {
 fn has_exited(pid: Pid) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"));
     stat.map_or(true, |stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('Z')))
+}
+
+/// Standard output of a command; empty if it can't be run.
+fn output(command: &mut Command) -> String {
+    let stdout = command.output().map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&stdout).trim().to_owned()
 }
 
 fn systemctl(args: &[&str]) -> Result<()> {

@@ -6,6 +6,7 @@
 use anyhow::{Result, anyhow};
 use client::Client;
 use k8s_openapi::api::core::v1::Node;
+use proto::etcdserverpb::Member;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -14,12 +15,13 @@ use std::time::Duration;
 use super::files::{self, Flags};
 use super::pki::{Authorities, MasterNames};
 use super::ports::{Ports, url};
+use super::retry::STEP_TIMEOUT;
 use super::service::{Service, ServiceManager};
 use super::settings::Settings;
 use crate::node::certificates::{BOOTSTRAP_USER, has_serving_certificate};
 
-/// Timeout for a service to become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// Interval between two notes that a service is not ready yet.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval between two checks of readiness.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between two checks whether a service has exited.
@@ -47,6 +49,28 @@ pub(crate) enum InitialCluster {
     New(Vec<(String, String)>),
     /// Members of a running cluster, to which this master was added.
     Existing(Vec<(String, String)>),
+}
+
+impl InitialCluster {
+    /// Cluster of a member that was just added, and so has no name in the member list.
+    pub(super) fn joined(name: &str, peer_url: &str, all: Vec<Member>) -> Self {
+        let mut members = vec![(name.to_owned(), peer_url.to_owned())];
+        for member in all.into_iter().filter(|member| !member.name.is_empty()) {
+            members.extend(member.peer_urls.into_iter().map(|url| (member.name.clone(), url)));
+        }
+        Self::Existing(members)
+    }
+
+    /// Values of `--initial-cluster-state` and `--initial-cluster`.
+    pub(super) fn flags(&self) -> (&'static str, String) {
+        let (state, members) = match self {
+            Self::New(members) => ("new", members),
+            Self::Existing(members) => ("existing", members),
+        };
+        let members: Vec<String> =
+            members.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();
+        (state, members.join(","))
+    }
 }
 
 impl Machine {
@@ -98,12 +122,7 @@ impl Machine {
 
     /// Starts `trireme server`.
     pub(crate) fn start_server(&self, settings: &Settings, store: &InitialCluster) -> Result<()> {
-        let (state, members) = match store {
-            InitialCluster::New(members) => ("new", members),
-            InitialCluster::Existing(members) => ("existing", members),
-        };
-        let members: Vec<String> =
-            members.iter().map(|(name, peer_url)| format!("{name}={peer_url}")).collect();
+        let (state, members) = store.flags();
         let client_url = url(self.address, self.ports.client);
         let mut listen = vec![client_url.clone(), url(Ipv4Addr::LOCALHOST, self.ports.client)];
         listen.dedup();
@@ -114,7 +133,7 @@ impl Machine {
             "listen-client-urls": listen,
             "advertise-client-urls": client_url,
             "listen-peer-urls": self.peer_url(),
-            "initial-cluster": members.join(","),
+            "initial-cluster": members,
             "initial-cluster-state": state,
         });
         self.services.start(Service::Server, merge(own, settings.server_flags()))
@@ -179,12 +198,20 @@ impl Machine {
     /// Waits for a condition; fails if the service exits first.
     async fn until(&self, service: Service, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
         let ready = async {
+            let mut last_note = std::time::Instant::now();
             while !holds().await {
+                if last_note.elapsed() >= PROGRESS_INTERVAL {
+                    last_note = std::time::Instant::now();
+                    crate::terminal::note(format!(
+                        "  still waiting: {}",
+                        self.services.failure(service)
+                    ));
+                }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
-            ready = tokio::time::timeout(READY_TIMEOUT, ready) => {
+            ready = tokio::time::timeout(STEP_TIMEOUT, ready) => {
                 ready.map_err(|_| anyhow!(self.services.failure(service)))
             }
             error = self.exited(service) => Err(error),
@@ -193,7 +220,7 @@ impl Machine {
 }
 
 /// Client of one API server, with the credentials of a kubeconfig.
-fn client_of(kubeconfig: &Path, url: &str) -> Result<Client> {
+pub(super) fn client_of(kubeconfig: &Path, url: &str) -> Result<Client> {
     let mut config = client::kubeconfig::load(kubeconfig)?;
     config.servers = vec![url.parse()?];
     Ok(Client::remote(config)?)

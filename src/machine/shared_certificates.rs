@@ -40,6 +40,16 @@ impl SharedCertificates {
 
     /// Writes the files on a new master.
     pub(super) fn write(&self, pki: &Path) -> Result<()> {
+        for name in SHARED_FILES.into_iter().filter(|name| name.ends_with(".key")) {
+            let path = pki.join(name);
+            if std::fs::read_to_string(&path).is_ok_and(|own| Some(&own) != self.files.get(name)) {
+                bail!(
+                    "{} is not this cluster's key: move {} elsewhere first",
+                    path.display(),
+                    pki.display()
+                );
+            }
+        }
         for name in SHARED_FILES {
             let text =
                 self.files.get(name).with_context(|| format!("{name} is missing in the Secret"))?;

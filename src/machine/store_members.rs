@@ -6,16 +6,18 @@ use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
 };
 use std::{path::Path, time::Duration};
-use stdx::backoff::Backoff;
+use stdx::{FailureLog, backoff::Backoff};
 use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+
+use super::retry::STEP_TIMEOUT;
 
 /// Timeout for connecting to a member, and for each request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Back-off before a temporarily rejected membership change is retried.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(20));
-/// Timeout of a membership change: the store accepts one learner at a time, so another join may have to finish first.
+/// Timeout of requests that wait neither for a learner to catch up nor for another join to finish.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Client = ClusterClient<Channel>;
@@ -48,7 +50,7 @@ impl StoreMembers {
     }
 
     /// Linearizable member list.
-    async fn list(&mut self) -> Result<Vec<Member>> {
+    pub(super) async fn list(&mut self) -> Result<Vec<Member>> {
         let request = MemberListRequest { linearizable: true };
         Ok(self.client.member_list(request).await?.into_inner().members)
     }
@@ -61,7 +63,14 @@ impl StoreMembers {
 
     /// Adds a learner; returns its ID and all members. An existing member with the same peer URL is replaced.
     pub(crate) async fn add_learner(&mut self, peer_url: &str) -> Result<(u64, Vec<Member>)> {
-        let known = self.list().await?.into_iter().find(|one| one.peer_urls == [peer_url]);
+        let confirm = async |mut client: Client| {
+            client.member_list(MemberListRequest { linearizable: true }).await.map(drop)
+        };
+        let all = self
+            .change(confirm, |_| false, MEMBERSHIP_TIMEOUT)
+            .await
+            .context("listing the members of the store")?;
+        let known = all.into_iter().find(|one| one.peer_urls == [peer_url]);
         if let Some(known) = known {
             self.remove(known.id).await?;
         }
@@ -69,7 +78,7 @@ impl StoreMembers {
         let own =
             |all: &[Member]| all.iter().find(|one| one.peer_urls == [peer_url]).map(|one| one.id);
         let add = async |mut client: Client| client.member_add(request.clone()).await.map(drop);
-        let added = self.change(add, |all| own(all).is_some()).await;
+        let added = self.change(add, |all| own(all).is_some(), STEP_TIMEOUT).await;
         let all = added.context("adding this machine to the store")?;
         Ok((own(&all).context("this machine was removed from the store again")?, all))
     }
@@ -80,7 +89,7 @@ impl StoreMembers {
             client.member_promote(MemberPromoteRequest { id }).await.map(drop)
         };
         let is_voter = |all: &[Member]| all.iter().any(|one| one.id == id && !one.is_learner);
-        let promoted = self.change(promote, is_voter).await;
+        let promoted = self.change(promote, is_voter, STEP_TIMEOUT).await;
         promoted.map(drop).context("promoting this machine to a voting member of the store")
     }
 
@@ -89,7 +98,9 @@ impl StoreMembers {
         let remove = async |mut client: Client| {
             client.member_remove(MemberRemoveRequest { id }).await.map(drop)
         };
-        self.change(remove, |all| all.iter().all(|one| one.id != id)).await.map(drop)
+        self.change(remove, |all| all.iter().all(|one| one.id != id), MEMBERSHIP_TIMEOUT)
+            .await
+            .map(drop)
     }
 
     /// Sends a request until the member list shows its change; returns the list. The list decides, because a request
@@ -101,24 +112,47 @@ impl StoreMembers {
         &mut self,
         request: impl AsyncFn(Client) -> Result<(), tonic::Status>,
         is_done: impl Fn(&[Member]) -> bool,
+        timeout: Duration,
     ) -> Result<Vec<Member>> {
-        let end = Instant::now() + MEMBERSHIP_TIMEOUT;
+        let (start, mut log) = (Instant::now(), FailureLog::new("membership change"));
         let mut backoff = RETRY_BACKOFF;
-        loop {
+        let members = loop {
             let outcome = request(self.client.clone()).await;
             let status = match (outcome, self.known().await) {
-                (_, Ok(members)) if is_done(&members) => return Ok(members),
-                (Ok(()), members) => return members,
+                (_, Ok(members)) if is_done(&members) => break members,
+                (Ok(()), Ok(members)) => break members,
+                (Ok(()), Err(error)) => tonic::Status::unavailable(format!("{error:#}")),
                 (Err(status), _) => status,
             };
-            let is_temporary = matches!(
-                status.code(),
-                Code::FailedPrecondition | Code::Unavailable | Code::DeadlineExceeded
-            );
-            if !is_temporary || Instant::now() > end {
+            if !(status.code() == Code::FailedPrecondition || is_unanswered(&status))
+                || start.elapsed() > timeout
+            {
                 return Err(status.into());
             }
+            if start.elapsed() > 2 * TIMEOUT {
+                log.failed(status.message());
+            }
             backoff.sleep().await;
-        }
+        };
+        log.succeeded();
+        Ok(members)
+    }
+}
+
+/// Whether a request failed for lack of a connection, a leader or time. tonic reports its own timeout as `Cancelled`,
+/// and a broken connection as `Unknown` with a source.
+pub(crate) fn is_unanswered(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
+        || std::error::Error::source(status).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clients_own_timeout_is_retried() {
+        assert!(is_unanswered(&tonic::Status::from_error(Box::new(tonic::TimeoutExpired(())))));
+        assert!(!is_unanswered(&tonic::Status::permission_denied("no")));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 /// Lowers the eviction threshold of a node. By default a node accepts no Pods if less than 10 % of the disk, which is
 /// this host's, is free.
-const LOWER_EVICTION_THRESHOLD: &str = "echo 'eviction-hard: nodefs.available<100Mi' >>/etc/trireme/node.yaml; \
+pub const LOWER_EVICTION_THRESHOLD: &str = "echo 'eviction-hard: nodefs.available<100Mi' >>/etc/trireme/node.yaml; \
     pid=$(cat /run/trireme/node.pid); kill $pid; while kill -0 $pid 2>/dev/null; do sleep 0.1; done; \
     trireme service start";
 

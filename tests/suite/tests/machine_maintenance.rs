@@ -36,22 +36,43 @@ async fn until_node_is_ready(master: &Machine, name: &str) {
     .await;
 }
 
+/// Runs the Pod `web` on a machine. When it gets SIGTERM, it creates `/tmp/terminated` there.
+async fn run_pod(master: &Machine, node: &Machine) -> Result<()> {
+    let busybox = master.root().join("usr/bin/busybox");
+    ensure!(busybox.exists(), "busybox-static is missing");
+    runtime::image::build_busybox(&busybox, &node.dir.join("tmp/demo.tar"))?;
+    node.run("trireme image import /tmp/demo.tar").await?;
+    let script = r#"trap "touch /host/terminated; exit" TERM; echo hello; sleep 10000 & wait"#;
+    let container = serde_json::json!({"name": "web", "image": DEMO_IMAGE, "imagePullPolicy": "Never",
+        "command": ["sh", "-c", script], "volumeMounts": [{"name": "tmp", "mountPath": "/host"}]});
+    let pod = serde_json::json!({"apiVersion": "v1", "spec": {"nodeName": node.name, "containers": [container],
+        "tolerations": [{"operator": "Exists"}], "volumes": [{"name": "tmp", "hostPath": {"path": "/tmp"}}]}});
+    kubectl(master, &format!("run web --image={DEMO_IMAGE} --overrides='{pod}'")).await?;
+    kubectl(master, "wait pod web --for=condition=Ready --timeout=60s").await.map(drop)
+}
+
+/// Runs a command that must fail with this text.
+async fn assert_fails(machine: &Machine, line: &str, expected: &str) -> Result<()> {
+    let output = machine.fail(line).await?;
+    ensure!(output.contains(expected), "{line}: no {expected:?} in: {output}");
+    Ok(())
+}
+
+async fn until_healthy(master: &Machine, masters: usize) {
+    let summary = format!("healthy: {masters} of {masters} masters");
+    until(&summary, || async {
+        master.run("trireme status").await.is_ok_and(|text| text.starts_with(&summary))
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn authorities_are_rotated_on_a_running_cluster() -> Result<()> {
     let _running = RUNNING.lock().await;
     let site = Site::new().await?;
     let machines = four_machines(&site).await?;
     let [m1, m2, m3, node] = &machines;
-    let busybox = m1.root().join("usr/bin/busybox");
-    ensure!(busybox.exists(), "busybox-static is missing");
-    let archive = node.dir.join("tmp/demo.tar");
-    runtime::image::build_busybox(&busybox, &archive)?;
-    node.run("trireme image import /tmp/demo.tar").await?;
-    let node_name = &node.name;
-    let overrides = format!(r#"{{"apiVersion": "v1", "spec": {{"nodeName": "{node_name}"}}}}"#);
-    let run = format!("run web --image={DEMO_IMAGE} --overrides='{overrides}'");
-    kubectl(m1, &format!("{run} -- sh -c 'echo hello; exec sleep 10000'")).await?;
-    kubectl(m1, "wait pod web --for=condition=Ready --timeout=60s").await?;
+    run_pod(m1, node).await?;
     let mut check = m2.command(&format!("({CHECK}) >/tmp/check.log 2>&1"));
     let _check = check.kill_on_drop(true).spawn()?;
 
@@ -220,6 +241,8 @@ async fn restored_snapshot_replaces_the_store_of_all_masters() -> Result<()> {
     let machines = four_machines(&site).await?;
     let [m1, m2, m3, _] = &machines;
     kubectl(m1, "create configmap before --from-literal=a=b").await?;
+    run_pod(m1, m2).await?;
+    kubectl(m1, "label node m2 rack=2").await?;
     m1.run("trireme snapshot save /tmp/backup.db").await?;
     kubectl(m1, "create configmap after --from-literal=a=b").await?;
     let restore = "trireme snapshot restore /tmp/backup.db";
@@ -236,11 +259,10 @@ async fn restored_snapshot_replaces_the_store_of_all_masters() -> Result<()> {
     .await;
     let error = kubectl(m1, "get configmap after").await.expect_err("newer than the snapshot");
     assert!(error.to_string().contains("NotFound"), "{error}");
-    for master in [m2, m3] {
-        master.run("trireme uninstall --yes --keep=volumes,images").await?;
-    }
+    m3.run("trireme uninstall --yes --keep=volumes,images").await?;
+    let rejoin = format!("trireme rejoin {}", m1.ip);
     let join = m1.run("trireme token create --print-master-join-command").await?;
-    tokio::try_join!(m2.run(join.trim()), m3.run(join.trim()))?;
+    tokio::try_join!(m2.run(&rejoin), m3.run(join.trim()))?;
     for machine in &machines {
         until_node_is_ready(m3, &machine.name).await;
     }
@@ -248,7 +270,117 @@ async fn restored_snapshot_replaces_the_store_of_all_masters() -> Result<()> {
     let members = status["members"].as_array().context("members")?;
     let voters = members.iter().filter(|one| one["role"] == "leader" || one["role"] == "follower");
     assert_eq!(voters.count(), 3, "{status}");
+    assert_eq!(object(m1, "node m2").await?["metadata"]["labels"]["rack"], "2");
+    kubectl(m1, "wait pod web --for=condition=Ready --timeout=60s").await?;
+    assert_eq!(object(m1, "pod web").await?["status"]["containerStatuses"][0]["restartCount"], 0);
+    assert_fails(m2, &rejoin, "this master works").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_init_keeps_the_files_that_were_there() -> Result<()> {
+    let _running = RUNNING.lock().await;
+    let site = Site::new().await?;
+    let m1 = site.machine("m1", 1, 1).await?;
+    install(&m1, None).await?;
+    m1.run("cd /var/lib/trireme; mkdir -p pki/etcd /etc/trireme; echo x | tee pki/etcd/ca.{crt,key} backup.db /etc/trireme/own").await?;
+    let files = "find /var/lib/trireme /etc/trireme -type f -exec md5sum {} + | sort";
+    let before = m1.run(files).await?;
+    assert_fails(&m1, "trireme init --advertise-address 10.77.1.9", "doesn't have the address")
+        .await?;
+    assert_fails(&m1, "trireme init", "pki/etcd").await?;
+    assert_eq!(m1.run(files).await?, before);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uninstall_stops_containers_gently_and_keeps_images_and_mounted_disks() -> Result<()> {
+    let _running = RUNNING.lock().await;
+    let site = Site::new().await?;
+    let m1 = site.machine("m1", 1, 1).await?;
+    install(&m1, None).await?;
+    let volumes = "/var/lib/trireme/node/volumes";
+    m1.run(&format!("mkdir -p {volumes}; mount -t tmpfs disk {volumes}; touch {volumes}/data"))
+        .await?;
+    suite::machines::form_cluster(&m1, &[]).await?;
+    run_pod(&m1, &m1).await?;
+    let notes = m1.run("trireme uninstall --yes --keep=images 2>&1").await?;
+    assert!(notes.contains(&format!("{volumes} is a mounted file system")), "{notes}");
+    m1.run(&format!("ls /tmp/terminated {volumes}/data")).await?;
+    assert!(m1.run("trireme image list").await?.contains(DEMO_IMAGE));
+    Ok(())
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lost_majority_is_reported_and_recovered_from() -> Result<()> {
+        let _running = RUNNING.lock().await;
+        let site = Site::new().await?;
+        let [m1, m2, m3, node] = &four_machines(&site).await?;
+        until_healthy(m1, 3).await;
+        m1.run("trireme doctor; trireme service status").await?;
+        node.run("trireme doctor; trireme status").await?;
+        m3.run("trireme service stop").await?;
+        assert_fails(m1, "trireme status", "degraded: 2 of 3 masters work, 0 may fail").await?;
+        assert_fails(m3, "trireme doctor", "the server service is not running").await?;
+        assert_fails(m1, "trireme forget --yes m2", "no quorum without m2").await?;
+        assert_fails(m2, "trireme uninstall --yes", "no quorum without m2").await?;
+        m2.run("trireme service stop").await?;
+        let rejoin = format!("trireme rejoin {}", m1.ip);
+        tokio::try_join!(
+            assert_fails(m1, "trireme status", "no quorum: 1 of 3 masters respond"),
+            assert_fails(m1, "trireme doctor", "no quorum"),
+            assert_fails(m1, "trireme forget m2", "no quorum"),
+            assert_fails(m2, &rejoin, "store is unchanged"),
+            assert_fails(node, "trireme service status", "gets no state from the masters"),
+        )?;
+        m1.run("trireme snapshot save /tmp/backup.db").await?;
+        m1.run(
+            "echo 'force-new-cluster: true' >>/etc/trireme/server.yaml; trireme service restart",
+        )
+        .await?;
+        m2.run(&rejoin).await?;
+        m3.run(&rejoin).await?;
+        until_healthy(m1, 3).await;
+        kubectl(m3, "create configmap after").await?;
+        // The flag is still in the file.
+        m1.run("trireme service restart").await?;
+        until_healthy(m1, 3).await;
+        kubectl(m1, "get configmap after").await.map(drop)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn master_without_its_store_refuses_to_start_and_rejoins() -> Result<()> {
+        let _running = RUNNING.lock().await;
+        let site = Site::new().await?;
+        let [m1, m2, ..] = &four_machines(&site).await?;
+        for (wiped, other) in [(m2, m1), (m1, m2)] {
+            wiped.run("trireme service stop; rm -r /var/lib/trireme/{raft,store}").await?;
+            assert_fails(wiped, "trireme service start", "trireme rejoin").await?;
+            wiped.run(&format!("trireme rejoin {}", other.ip)).await?;
+            until_healthy(wiped, 3).await;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_a_dead_machine_is_forgotten_without_a_question() -> Result<()> {
+        let _running = RUNNING.lock().await;
+        let site = Site::new().await?;
+        let [m1, _m2, m3, node] = &four_machines(&site).await?;
+        run_pod(m1, node).await?;
+        assert_fails(m1, "trireme forget m2", "m2 is still running").await?;
+        assert_fails(m1, "trireme forget m4", "m4 is still running").await?;
+        node.kill()?;
+        m1.run("trireme forget m4").await?;
+        let pods = object(m1, "pods").await?;
+        assert!(!pods["items"].as_array().context("a list")?.iter().any(is_ready));
+        m3.run("trireme uninstall --yes").await?;
+        assert_eq!(kubectl(m1, "get nodes -o name").await?, "node/m1\nnode/m2\n");
+        until_healthy(m1, 2).await;
+        Ok(())
+    }
 }
 
 async fn member_count(master: &Machine) -> Result<usize> {

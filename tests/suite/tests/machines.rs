@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use suite::machines::{form_cluster, kubectl, object};
+use suite::machines::{LOWER_EVICTION_THRESHOLD, form_cluster, kubectl, object};
 use suite::namespace::is_ready;
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -261,6 +261,108 @@ async fn backup_job_dumps_the_database() -> Result<()> {
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unprivileged_user_finds_no_secret_on_a_master_or_a_node() -> Result<()> {
+    take_turn(async |installation| {
+        let (master, node) = (installation.master(), &installation.database_node);
+        let (secret, encoded) = ("kQ7zXw2pLm9vRt4", "a1E3elh3MnBMbTl2UnQ0");
+        kubectl(master, &format!("create secret generic password --from-literal=P={secret}")).await?;
+        let container = serde_json::json!({"name": "reader", "image": IMAGE,
+            "command": ["sh", "-c", "echo $P | tee /tmp/p /dev/shm/p; exec sleep 1000"],
+            "envFrom": [{"secretRef": {"name": "password"}}], "volumeMounts": [{"name": "p", "mountPath": "/p"}]});
+        let pod = serde_json::json!({"apiVersion": "v1", "spec": {"nodeName": node.name, "containers": [container],
+            "terminationGracePeriodSeconds": 0, "volumes": [{"name": "p", "secret": {"secretName": "password"}}]}});
+        kubectl(master, &format!("run reader --image={IMAGE} --overrides='{pod}'")).await?;
+        until("the Pod has logged the Secret", || async {
+            kubectl(master, "logs reader").await.is_ok_and(|log| log.contains(secret))
+        })
+        .await;
+        let search = format!(
+            "grep -rlsF -D skip --exclude-dir=usr -e {secret} -e {encoded} /var/lib/trireme /var/lib/kubelet /var/log/trireme /etc/trireme /run"
+        );
+        let unprivileged = format!("setpriv --reuid=65534 --regid=65534 --clear-groups sh -c \"{search} -e 'PRIVATE KEY' -e key-data || :\"");
+        for machine in [master, node] {
+            machine.run(&format!("{search} -q")).await.context("root finds the Secret")?;
+            assert_eq!(machine.run(&unprivileged).await?, "", "{}", machine.name);
+        }
+        // As version 0.1.0 left them.
+        master.run("cd /var/lib/trireme; chmod 755 . node; chmod -R go+rX raft store").await?;
+        assert_ne!(master.run(&unprivileged).await?, "");
+        master.run("trireme service restart").await?;
+        assert_eq!(master.run(&unprivileged).await?, "");
+        until_healthy(master).await;
+        kubectl(master, "delete pod reader --wait=false").await.map(drop)
+    })
+    .await
+}
+
+async fn until_healthy(master: &Machine) {
+    until("the cluster is healthy", || async { master.run("trireme status").await.is_ok() }).await;
+}
+
+mod slow {
+    use super::*;
+
+    /// Longer than the longest self-fencing timeout (300 s), and than a node's grace period (50 s) and the toleration
+    /// of its Pods (300 s) together.
+    const OUTAGE: Duration = Duration::from_secs(420);
+    /// Time after the outage in which the controllers would give up a node.
+    const AFTERMATH: Duration = Duration::from_secs(60);
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn database_takes_writes_while_all_masters_are_off_and_then_replaced() -> Result<()> {
+        take_turn(async |installation| {
+            let start_time = "exec db-0 -- psql -h 127.0.0.1 -U postgres -qAt -c 'select pg_postmaster_start_time()'";
+            let started = kubectl(installation.master(), start_time).await?;
+            let (stored, failed) = written(installation.master()).await?;
+            switch_off_and_on(installation).await?;
+            let during_outage = written(installation.master()).await?.0.len() - stored.len();
+            tokio::time::sleep(AFTERMATH).await;
+            for _ in 0..installation.masters.len() {
+                let new = installation.site.wipe(installation.masters.remove(0)).await?;
+                install(&new, &installation.package).await?;
+                allow_registry(&new)?;
+                let join = installation.master().run("trireme token create --print-master-join-command").await?;
+                new.run(join.trim()).await?;
+                new.run(LOWER_EVICTION_THRESHOLD).await?;
+                until_healthy(&new).await;
+                assert!(new.run("trireme status").await?.starts_with("healthy: 3 of 3 masters"));
+                installation.masters.push(new);
+            }
+            assert_eq!(kubectl(installation.master(), start_time).await?, started);
+            let (all_stored, all_failed) = written(installation.master()).await?;
+            assert_eq!(all_failed[failed.len()..], [""; 0], "failed writes");
+            let rows = &all_stored[stored.len()..];
+            println!("{} rows, {during_outage} of them during the outage; longest pause {} ms", rows.len(), longest_pause(rows));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn switch_off_and_on(installation: &Installation) -> Result<()> {
+        let masters = || installation.masters.iter();
+        try_join_all(masters().map(|master| master.set_cable(false))).await?;
+        try_join_all(masters().map(|master| master.run("kill -9 $(grep -h . /run/trireme/*.pid)")))
+            .await?;
+        tokio::time::sleep(OUTAGE).await;
+        let rows = async || {
+            installation
+                .writer_node
+                .run("cat /var/lib/trireme/node/logs/default_writer*/*/* | grep -c stored")
+                .await
+        };
+        let before = rows().await?;
+        until("the writer still writes", || async { rows().await.is_ok_and(|now| now != before) })
+            .await;
+        let log = installation.database_node.run("cat /var/log/trireme/node.log").await?;
+        assert!(log.contains("no master could be reached"), "{log}");
+        try_join_all(masters().map(|master| master.set_cable(true))).await?;
+        try_join_all(masters().map(|master| master.run("trireme service start"))).await?;
+        until_healthy(installation.master()).await;
+        Ok(())
+    }
 }
 
 /// Forms a cluster of three masters and two nodes, the last one behind a router.

@@ -49,6 +49,7 @@ spec:
       # The node behind the router.
       nodeSelector: {kubernetes.io/hostname: n5}
       securityContext: {runAsUser: 999}
+      terminationGracePeriodSeconds: 1
       containers:
         - name: writer
           image: IMAGE

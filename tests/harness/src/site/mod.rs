@@ -32,7 +32,7 @@ pub struct Machine {
     netns: String,
     /// Process 1 in this host's PID namespace.
     init: Pid,
-    _unshare: Child,
+    unshare: Child,
 }
 
 /// Runs a shell command on this host.
@@ -69,6 +69,22 @@ impl Site {
         format!("trireme-{}-{name}", self.id)
     }
 
+    /// Destroys a machine with its disk, and starts an empty one with its name and address.
+    pub async fn wipe(&self, mut machine: Machine) -> Result<Machine> {
+        machine.kill()?;
+        machine.unshare.wait().await?;
+        let (Machine { name, ip, dir, netns, .. }, router) = (&machine, self.netns("router"));
+        let dir = dir.display();
+        host(&format!(
+            "ip -n {router} link del {name}; ip netns del {netns}; rm -rf --one-file-system '{dir}'; \
+             find /sys/fs/cgroup -depth -type d -path '*/{netns}/*' -exec rmdir {{}} + || true"
+        ))
+        .await?;
+        let (name, [.., segment, number]) = (name.clone(), ip.octets());
+        drop(machine);
+        self.machine(&name, segment, number).await
+    }
+
     /// Starts a machine with the address `10.77.SEGMENT.NUMBER`.
     pub async fn machine(&self, name: &str, segment: u8, number: u8) -> Result<Machine> {
         let (netns, router) = (self.netns(name), self.netns("router"));
@@ -100,7 +116,7 @@ impl Site {
             root(pid).join("run/up").exists().then_some(Pid::from_raw(pid))
         })
         .await;
-        Ok(Machine { name: name.to_owned(), ip, dir, netns, init, _unshare: unshare })
+        Ok(Machine { name: name.to_owned(), ip, dir, netns, init, unshare })
     }
 }
 
@@ -136,6 +152,14 @@ impl Machine {
         let error = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{}: {line}: {error}", self.name);
         Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Runs a shell command that must fail; returns its stdout and stderr.
+    pub async fn fail(&self, line: &str) -> Result<String> {
+        let output = self.command(line).output().await?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(!output.status.success(), "{}: {line} succeeded: {text}", self.name);
+        Ok(text)
     }
 
     /// Runs a shell command with `input` on stdin.
