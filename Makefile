@@ -13,7 +13,7 @@ CARGO_TEST := cargo test --locked -p trireme
 SUITE := $(CARGO_TEST) -p suite --test '*' -- --test-threads=16
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build dev test verify fix unit suite sim fuzz faults clients differ tidy clippy fmt deny unused transcripts bench facts docs clean release package
+.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients differ tidy clippy fmt deny unused transcripts bench facts docs clean release package
 
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -31,7 +31,10 @@ dev: build ## Run a local cluster with 3 masters and 2 nodes until Ctrl-C (MASTE
 
 test: setup ## Run all checks: format, lints, unit tests and integration tests on real clusters (needs root)
 	@$(MAKE) --no-print-directory fmt build
-	@scripts/test.sh $(SUITE)
+	@scripts/test.sh $(SUITE) --skip slow::
+
+test-full: test ## Run `make test`, then the slow scenarios, such as seven minutes without masters
+	$(SUITE) --show-output slow::
 
 verify: fmt clippy tidy deny unused unit ## Run all checks that need no cluster
 fix: ## Fix formatting and simple lints
