@@ -1,7 +1,7 @@
 //! JSON patches (RFC 6902), as lenient as the library that upstream uses.
 //!
-//! A missing field is null to `test` and `copy`. Negative indices are rejected. All failures give the same unspecific
-//! error (422).
+//! A missing field is null to `test` and `copy`. Negative indices count from the end. All failures give the same
+//! unspecific error (422).
 
 use json_patch::{Patch, PatchOperation, jsonptr::PointerBuf};
 use serde_json::Value;
@@ -108,47 +108,64 @@ fn apply_operation(
 ) -> Result<(), Error> {
     let operation = &escaped(operation);
     let text = |key: &str| fields::get(operation, key).as_str();
-    let path = text("path").ok_or(Error::Unprocessable)?;
+    let written = text("path").ok_or(Error::Unprocessable)?;
+    let path = &plain_indices(object, written, matches!(text("op"), Some("add" | "copy")));
+    let from =
+        text("from").map(|from| plain_indices(object, from, false)).ok_or(Error::Unprocessable);
     let value = fields::get(operation, "value");
     match text("op") {
         Some("test") => {
             let found = lookup(object, path)?.unwrap_or(&Value::Null);
-            if typed::equal(found, value) && has_same_spelling(found, value) {
-                return Ok(());
-            }
-            return Err(Error::TestFailed);
+            let is_equal = typed::equal(found, value) && has_same_spelling(found, value);
+            if is_equal { Ok(()) } else { Err(Error::TestFailed) }
         }
         Some("copy") => {
-            let from = text("from").ok_or(Error::Unprocessable)?;
-            let value = lookup(object, from)?.unwrap_or(&Value::Null);
+            let value = lookup(object, &from?)?.cloned().unwrap_or_default();
             *copied_bytes += value.to_string().len();
             if *copied_bytes > MAX_COPIED_BYTES {
                 return Err(Error::CopyTooLarge { size: *copied_bytes, limit: MAX_COPIED_BYTES });
             }
-            check_depth(path, value)?;
-            let add = serde_json::json!({"op": "add", "path": path, "value": value});
-            return run(object, &add);
+            set(object, "add", path, &value)
         }
-        Some(op @ ("add" | "replace")) => {
-            check_depth(path, value)?;
-            let mut operation = operation.clone();
-            if let Some(map) = operation.as_object_mut() {
-                map.entry("value").or_insert(Value::Null);
-                if op == "replace" && lookup(object, path)?.is_none() {
-                    // Upstream adds a missing field.
-                    map.insert("op".to_owned(), "add".into());
-                }
-            }
-            return run(object, &operation);
-        }
+        // Upstream adds a missing field.
+        Some("replace") if lookup(object, path)?.is_some() => set(object, "replace", path, value),
+        Some("add" | "replace") => set(object, "add", path, value),
         Some("move") => {
-            let from = text("from").ok_or(Error::Unprocessable)?;
-            check_depth(path, lookup(object, from)?.unwrap_or(&Value::Null))?;
+            let from = from?;
+            // The target is counted after the removal, which makes room in the source's own list.
+            let [source, target] =
+                [&from, path].map(|path| path.rsplit_once('/').map(|parts| parts.0));
+            let path = plain_indices(object, written, source != target);
+            check_depth(&path, lookup(object, &from)?.unwrap_or(&Value::Null))?;
+            run(object, &serde_json::json!({"op": "move", "from": from, "path": path}))
         }
-        Some("remove") => {}
-        _ => return Err(Error::Unprocessable),
+        Some("remove") => run(object, &serde_json::json!({"op": "remove", "path": path})),
+        _ => Err(Error::Unprocessable),
     }
-    run(object, operation)
+}
+
+fn set(object: &mut Value, op: &str, path: &str, value: &Value) -> Result<(), Error> {
+    check_depth(path, value)?;
+    run(object, &serde_json::json!({"op": op, "path": path, "value": value}))
+}
+
+/// Rewrites indices such as `-1` and `01` as RFC 6901 wants them. If the path `inserts`, `-1` is the new last item.
+fn plain_indices(object: &Value, path: &str, inserts: bool) -> String {
+    let mut steps = path.split('/').peekable();
+    let (mut out, mut place) = (steps.next().unwrap_or_default().to_owned(), object);
+    while let Some(step) = steps.next() {
+        let room = usize::from(inserts && steps.peek().is_none());
+        let index = place.as_array().zip(step.parse::<isize>().ok()).and_then(|(items, at)| {
+            usize::try_from(at).ok().or_else(|| (items.len() + room).checked_add_signed(at))
+        });
+        out.push('/');
+        out.push_str(&index.map_or_else(|| step.to_owned(), |at| at.to_string()));
+        place = match index {
+            Some(at) => &place[at],
+            None => &place[&*fields::unescaped(step)],
+        };
+    }
+    out
 }
 
 /// Rejects a value that would be nested deeper than [`MAX_DEPTH`]. Repeated moves can nest objects with short paths.

@@ -82,7 +82,7 @@ fn merge_list(
     new: Vec<Value>,
     deletes: bool,
 ) -> Result<Vec<Value>, Error> {
-    if !rule.merges_items {
+    if !rule.merges_items && !deletes {
         return Ok(new);
     }
     if old.is_empty() && new.is_empty() {
