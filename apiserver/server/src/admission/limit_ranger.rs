@@ -23,11 +23,15 @@ impl Plugin for LimitRanger {
             *review.subresource() == Subresource::Resize && review.operation == Operation::Update;
         let claim =
             review.is("", "persistentvolumeclaims") && review.operation != Operation::Delete;
-        review.creates("", "pods") || claim || (review.is_resource("", "pods") && resize)
+        // A claim outside a newer range must still be able to lose its finalizers.
+        let is_deleted =
+            review.old.is_some_and(|old| fields::has(old, "/metadata/deletionTimestamp"));
+        !is_deleted
+            && (review.creates("", "pods") || claim || (review.is_resource("", "pods") && resize))
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
-        let Some(object) = object.filter(|_| review.creates("", "pods")) else { return Ok(()) };
+        let Some(object) = object.filter(|_| review.is_resource("", "pods")) else { return Ok(()) };
         for range in ranges(review).await? {
             set_defaults(object, &range);
         }
@@ -46,6 +50,8 @@ impl Plugin for LimitRanger {
                     check_claim(limit, object, &mut errors)
                 }
             }
+            let mut seen = std::collections::HashSet::new();
+            errors.retain(|error| seen.insert(error.clone()));
             match errors.as_slice() {
                 [] => {}
                 [one] => return Err(review.forbidden(Some(object), one)),

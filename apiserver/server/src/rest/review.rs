@@ -20,6 +20,9 @@ pub(crate) async fn create(call: &Call) -> Result<Answer, Status> {
     let mut review = input::object(call, options.strictness)?;
     input::check_namespace(call, &mut review)?;
     before::drop_system_metadata(&mut review);
+    // Webhooks and policies never see reviews: a broken one would stop all that delegate their access checks, such as
+    // node agents (upstream's `pkg/kubeapiserver/admission/exclusion`).
+    call.has_extensions.get_or_init(|| false);
     admission::mutate(call, Operation::Create, Some(&mut review), None, options.dry_run).await?;
     let manager = options.manager_or(call.user_agent());
     let kind = call.kind.resource.kind;

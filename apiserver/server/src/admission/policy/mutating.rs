@@ -110,7 +110,7 @@ impl Evaluation<'_> {
         patch: &Patch,
     ) -> Result<Result<Value, String>, Status> {
         let kind = &self.kind;
-        let seen = if kind.gvk() == review.call.kind.gvk() {
+        let seen = if review.gvk(kind) == review.gvk(&review.call.kind) {
             object.clone()
         } else {
             conversion::object_to(kind, object.clone()).await?

@@ -150,6 +150,10 @@ fn storage(claim: &Value) -> Amounts {
 
 /// Names resources that a quota limits and a container doesn't specify.
 pub(super) fn unspecified(pod: &Value, hard: &Amounts) -> Option<String> {
+    // Resources of the Pod stand for those of its containers.
+    if ["requests", "limits"].iter().any(|key| !fields::is_empty(&pod["spec"]["resources"], key)) {
+        return None;
+    }
     let mut missing: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for path in ["/spec/containers", "/spec/initContainers"] {
         for container in fields::list(pod, path) {

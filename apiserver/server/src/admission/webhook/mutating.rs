@@ -74,7 +74,7 @@ async fn invoke(
         annotate(webhook, "patch", place, &json!({"patch": patch, "patchType": "JSONPatch"}));
     }
     let patch = JsonPatch::parse(&patch).map_err(|error| failed(&error))?;
-    let before = if kind.gvk() == review.call.kind.gvk() {
+    let before = if review.gvk(kind) == review.gvk(&review.call.kind) {
         object.clone()
     } else {
         conversion::object_to(kind, object.clone()).await?
@@ -102,7 +102,7 @@ pub(in crate::admission) async fn complete(
 ) -> Result<Value, Status> {
     let failed = |error: &dyn std::fmt::Display| Status::internal(&error.to_string());
     let entries = patched.pointer("/metadata/managedFields").cloned();
-    let decoded = match &kind.custom {
+    let decoded = match kind.custom.as_ref().filter(|_| review.gvk(kind) == kind.gvk()) {
         Some(custom) => custom.version().decode_value(patched, Vec::new(), Strictness::Ignore),
         None => codec::decode_value(review.ty(kind), patched, Vec::new(), Strictness::Ignore),
     };
@@ -113,7 +113,7 @@ pub(in crate::admission) async fn complete(
     if let Some(entries) = entries {
         crate::fields::set(&mut object, "/metadata/managedFields", entries);
     }
-    if kind.gvk() == review.call.kind.gvk() {
+    if review.gvk(kind) == review.gvk(&review.call.kind) {
         return Ok(object);
     }
     conversion::object_to(&review.call.kind, object).await

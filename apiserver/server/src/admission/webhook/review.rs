@@ -87,21 +87,17 @@ pub(crate) async fn request(
     }
     set("operation", review.operation.name().into());
     set("userInfo", call.user.to_value());
-    set("object", seen(call, kind, object).await?);
-    set("oldObject", seen(call, kind, review.old).await?);
+    set("object", seen(review, kind, object).await?);
+    set("oldObject", seen(review, kind, review.old).await?);
     set("dryRun", review.dry_run.into());
     set("options", options(review));
     Ok(request.into())
 }
 
 /// An object in the version that the webhook sees.
-async fn seen(
-    call: &crate::rest::Call,
-    kind: &Kind,
-    object: Option<&Value>,
-) -> Result<Value, Status> {
+async fn seen(review: &Review<'_>, kind: &Kind, object: Option<&Value>) -> Result<Value, Status> {
     let Some(object) = object else { return Ok(Value::Null) };
-    if std::ptr::eq(&*call.kind, kind) || kind.gvk() == call.kind.gvk() {
+    if review.gvk(kind) == review.gvk(&review.call.kind) {
         return Ok(object.clone());
     }
     conversion::object_to(kind, object.clone()).await

@@ -1,11 +1,12 @@
 //! Roles and bindings: writes are checked for [privilege escalation](crate::access::escalation).
 
-use api::status::Status;
+use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
+use serde_json::Value;
 
 use crate::access::escalation::Grant;
 use crate::fields;
-use crate::strategy::{Change, Ctx, Rules, Strategy};
+use crate::strategy::{Ctx, Rules, Strategy};
 
 /// Strategy of Roles and ClusterRoles.
 pub(super) struct Role;
@@ -14,10 +15,13 @@ pub(super) struct Binding;
 
 const RULES: Rules = Rules { create_on_update: true, has_unsafe_deletion: false, ..Rules::DEFAULT };
 
-fn check<'a>(ctx: &'a Ctx<'a>, change: Change<'a>) -> BoxFuture<'a, Result<(), Status>> {
-    let Change { new, old, .. } = change;
+/// Comes before validation, as upstream's `policybased` storage does.
+fn check<'a>(
+    ctx: &'a Ctx<'a>,
+    new: &'a Value,
+    old: Option<&'a Value>,
+) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
     Box::pin(async move {
-        let Some(new) = new else { return Ok(()) };
         let grant = Grant {
             user: ctx.user,
             resource: ctx.kind.resource.plural,
@@ -25,7 +29,7 @@ fn check<'a>(ctx: &'a Ctx<'a>, change: Change<'a>) -> BoxFuture<'a, Result<(), S
             new,
             old,
         };
-        ctx.server.access.check_grant(&grant).await
+        ctx.server.access.check_grant(&grant).await.map(|()| Vec::new())
     })
 }
 
@@ -34,12 +38,13 @@ impl Strategy for Role {
         RULES
     }
 
-    fn effects<'a>(
+    fn validate_in_cluster<'a>(
         &'a self,
         ctx: &'a Ctx<'a>,
-        change: Change<'a>,
-    ) -> BoxFuture<'a, Result<(), Status>> {
-        check(ctx, change)
+        object: &'a Value,
+        old: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
+        check(ctx, object, old)
     }
 }
 
@@ -48,11 +53,12 @@ impl Strategy for Binding {
         RULES
     }
 
-    fn effects<'a>(
+    fn validate_in_cluster<'a>(
         &'a self,
         ctx: &'a Ctx<'a>,
-        change: Change<'a>,
-    ) -> BoxFuture<'a, Result<(), Status>> {
-        check(ctx, change)
+        object: &'a Value,
+        old: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
+        check(ctx, object, old)
     }
 }
