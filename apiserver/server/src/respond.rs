@@ -153,6 +153,10 @@ fn object_bytes(call: &Call, object: Value) -> Result<Bytes, Status> {
         }
         Shape::Table if object.get("kind").and_then(Value::as_str) == Some("Scale") => {
             let mut table = scale_table(&object);
+            if !call.kind.is_built_in() {
+                table["columnDefinitions"][0]["format"] = "name".into();
+                table["columnDefinitions"][3]["type"] = "date".into();
+            }
             match include(call)? {
                 Include::Object => table["rows"][0]["object"] = object,
                 Include::None => table["rows"][0]["object"] = Value::Null,

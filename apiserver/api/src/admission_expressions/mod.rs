@@ -88,6 +88,11 @@ impl Environment {
 
     /// Compiles an expression. The error is a message for a field error.
     pub fn compile(&self, expression: &str, output: Output) -> Result<Program, String> {
+        Self::instantiate(self.check(expression, output)?)
+    }
+
+    /// Parses an expression and checks its types.
+    pub(crate) fn check(&self, expression: &str, output: Output) -> Result<Program, String> {
         let program = compile(&self.env, expression)
             .map_err(|issues| format!("compilation failed: {issues}"))?;
         let found = program.output_type();
@@ -98,6 +103,11 @@ impl Environment {
                 found.output_name()
             ));
         }
+        Ok(program)
+    }
+
+    /// Rejects a program with a constant part that fails.
+    pub(crate) fn instantiate(program: Program) -> Result<Program, String> {
         match program.constant_error() {
             Some(error) => Err(format!("program instantiation failed: {error}")),
             None => Ok(program),

@@ -49,6 +49,8 @@ pub(crate) struct KindDef {
     pub(crate) validate_status: fn(&Value, &Value, &mut Errors),
     /// Warnings about a new object, or about an update of the second one.
     pub(crate) warnings: fn(&Value, Option<&Value>) -> Vec<String>,
+    /// Lists in the status whose items have an `ip`, each with the end of the path in warnings about it.
+    pub(crate) status_addresses: &'static [(&'static str, &'static str)],
     /// Computes the cells of an object's row in a Table, in the order of its resource's columns.
     pub(crate) cells: fn(&Row<'_>) -> Vec<Value>,
     /// Computes the conditions of that row.
@@ -83,6 +85,7 @@ impl KindDef {
         status_is_update: true,
         validate_status: |_, _, _| {},
         warnings: |_, _| Vec::new(),
+        status_addresses: &[],
         cells: row::cells_by_heading,
         row_order: None,
         row_conditions: |_| None,

@@ -22,10 +22,10 @@ pub(super) struct Entry<'a, F> {
     fields_type: FieldsType,
     fields_v1: F,
     #[serde(borrow, default, skip_serializing_if = "str::is_empty")]
-    manager: Cow<'a, str>,
+    pub(super) manager: Cow<'a, str>,
     operation: Operation,
     #[serde(borrow, default, skip_serializing_if = "str::is_empty")]
-    subresource: Cow<'a, str>,
+    pub(super) subresource: Cow<'a, str>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     time: Option<Cow<'a, str>>,
 }

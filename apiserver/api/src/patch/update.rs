@@ -81,6 +81,8 @@ impl Update<'_> {
             (1..MAX_UPDATES).contains(&all.len())
                 && all.iter().all(|entry| entry.api_version == self.api_version)
                 && has_keys(Shape::Known(self.ty), new)
+// A write to `scale` can leave a manager with two entries, of which decoding keeps one.
+&& all.iter().all(|entry| all.iter().filter(|other| other.is_update_of(&entry.manager, &entry.subresource)).count() < 2)
         };
         if let Some(all) = serde_json::from_str(entries).ok().filter(needs_no_tree) {
             let changes = Changes::of(&mut ManagedFields::default(), self.version(), old, new);

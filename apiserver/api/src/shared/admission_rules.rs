@@ -9,7 +9,7 @@ use crate::{
     fields::{get, list, list_mut, set_if_null, text, texts},
     meta,
     shared::label_selector,
-    status::{Errors, Path},
+    status::{Errors, FieldError, Path},
 };
 
 /// Validates the rule for requests that a webhook or policy applies to.
@@ -90,8 +90,12 @@ pub(crate) fn validate_expression(
     path: &Path<'_>,
     errors: &mut Errors,
 ) -> Option<cel::Program> {
-    match environment.compile(expression, output) {
-        Ok(program) => Some(program),
+    match environment.check(expression, output).map(Environment::instantiate) {
+        Ok(Ok(program)) => Some(program),
+        Ok(Err(why)) => {
+            errors.push(FieldError::internal(&path.to_string(), &why));
+            None
+        }
         Err(why) => {
             errors.invalid(path, expression, &why);
             None

@@ -123,3 +123,12 @@ pub(crate) fn spec_warnings(spec: &Value, path: impl std::fmt::Display, out: &mu
         ));
     }
 }
+
+/// The warning about the annotation that preceded `storageClassName` in volumes and claims.
+pub(crate) fn class_annotation_warning(object: &Value) -> Option<String> {
+    let key = "volume.beta.kubernetes.io/storage-class";
+    let what = r#"deprecated since v1.8; use "storageClassName" attribute instead"#;
+    object["metadata"]["annotations"]
+        .get(key)
+        .map(|_| format!("metadata.annotations[{key}]: {what}"))
+}

@@ -3,7 +3,12 @@
 
 use serde_json::Value;
 
-use crate::{facts::Gvk, kinds};
+use crate::{
+    facts::Gvk,
+    fields::{list, text},
+    kinds,
+    shared::addresses,
+};
 
 /// Returns the warnings about a new object, or about an update of `old`.
 pub fn object(gvk: Gvk<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -11,5 +16,17 @@ pub fn object(gvk: Gvk<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = (definition.warnings)(new, old);
     let no_effect = definition.no_effect.as_ref();
     warnings.extend(no_effect.and_then(|no_effect| no_effect.warning(gvk.kind, new)));
+    warnings
+}
+
+/// Returns the warnings about a write to the subresource `status`.
+pub fn status(gvk: Gvk<'_>, object: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (path, field) in kinds::definition(gvk).status_addresses {
+        for (at, item) in list(&object["status"], path).iter().enumerate() {
+            let path = format!("status{}[{at}]{field}", path.replace('/', "."));
+            warnings.extend(addresses::ip_warning(&path, text(item, "ip")));
+        }
+    }
     warnings
 }

@@ -254,11 +254,16 @@ pub(crate) async fn validate(
     errors.extend(ctx.kind.strategy.validate(ctx, new, old));
     errors.splice(..0, forbidden);
     if errors.is_empty() {
-        let mut advice = api::warnings::object(ctx.gvk(), new, old);
-        advice.extend(ctx.kind.strategy.warnings(ctx, new, old));
-        for warning in advice.into_iter().filter(|_| ctx.subresource.is_none()) {
-            call.warn(warning);
-        }
+        let advice = match ctx.subresource {
+            Subresource::None | Subresource::Scale => {
+                let mut advice = api::warnings::object(ctx.gvk(), new, old);
+                advice.extend(ctx.kind.strategy.warnings(ctx, new, old));
+                advice
+            }
+            Subresource::Status => api::warnings::status(ctx.gvk(), new),
+            _ => Vec::new(),
+        };
+        advice.into_iter().for_each(|warning| call.warn(warning));
         return Ok(());
     }
     super::empty_lists::show(call, &mut errors);

@@ -17,6 +17,10 @@ pub(crate) async fn get(call: &Call) -> Result<Answer, Status> {
 
 /// Reads the requested object at least as new as the requested resourceVersion.
 pub(crate) async fn read(call: &Call) -> Result<Item, Status> {
+    if call.info.query.flag("export") {
+        let why = "the export parameter, deprecated since v1.14, is no longer supported";
+        return Err(Status::bad_request(why));
+    }
     let text = call.info.query.text("resourceVersion");
     let wanted = revision(text).map_err(|text| match call.kind.strategy.rules().ttl {
         // Upstream reads objects that expire without its cache.

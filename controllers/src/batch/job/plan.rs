@@ -160,6 +160,8 @@ impl<'a> Step<'a> {
         self.succeeded += i32::try_from(succeeded.len()).unwrap_or(i32::MAX);
         self.failed += i32::try_from(failed.len()).unwrap_or(i32::MAX);
         if self.is_indexed() {
+            // The API server rejects an index that has both results.
+            self.failed_indexes.retain(|index| !self.done.contains(index));
             self.succeeded = i32::try_from(self.done.len()).unwrap_or(i32::MAX);
             self.plan.completed_indexes = Some(indexes::format(&self.done));
         }

@@ -110,13 +110,14 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
         let path = Path::new("spec");
         job_spec::validate(now, &path, errors);
         selector(new, &path, errors);
-        immutable_fields(now, before, &path, errors);
+        immutable_fields(now, old, &path, errors);
         last_host_name(new, errors);
     }
     status::validate(new, old, errors);
 }
 
-fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut Errors) {
+fn immutable_fields(now: &Value, job: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let before = get(job, "spec");
     let (completions, old) = (integer(now, "completions"), integer(before, "completions"));
     if completions != old && (completions.is_some() || now["completionMode"] != "Indexed") {
         let is_elastic =
@@ -135,7 +136,7 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
         let shown = label_selector::shown(get(now, "selector"));
         errors.invalid_raw(&path.child("selector"), shown, "field is immutable");
     }
-    template_unchanged(now, before, path, errors);
+    template_unchanged(now, job, path, errors);
     for (key, kind) in [
         ("completionMode", ""),
         ("podFailurePolicy", "io.k8s.api.batch.v1.PodFailurePolicy"),
@@ -147,10 +148,13 @@ fn immutable_fields(now: &Value, before: &Value, path: &Path<'_>, errors: &mut E
     }
 }
 
-/// Checks the template: only scheduling and resources of a suspended Job can change.
-fn template_unchanged(now: &Value, before: &Value, path: &Path<'_>, errors: &mut Errors) {
+/// Checks the template: only scheduling and resources of a suspended Job without Pods can change.
+fn template_unchanged(now: &Value, job: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let before = get(job, "spec");
     let path = path.child("template");
-    if before["suspend"] != true {
+    let has_stopped = integer(job, "/status/active").unwrap_or(0) == 0
+        && (!fields::has(job, "/status/startTime") || status::has_condition(job, "Suspended"));
+    if before["suspend"] != true || !has_stopped {
         return errors.immutable_struct(
             &path,
             "io.k8s.api.core.v1.PodTemplateSpec",

@@ -17,21 +17,51 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     group: Cow::Borrowed(""),
     kind: Cow::Borrowed("PersistentVolume"),
     defaults,
-    validate_create,
+    validate_create: |volume, errors| validate(volume, &Value::Null, errors),
     validate_update,
     warnings,
     cells,
     ..KindDef::DEFAULT
 };
 
-fn validate_create(object: &Value, errors: &mut Errors) {
+/// Annotation that preceded `mountOptions`.
+const MOUNT_OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
+/// Sources that accept this annotation.
+const MOUNTED_SOURCES: [&str; 13] = [
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "glusterfs",
+    "nfs",
+    "rbd",
+    "quobyte",
+    "iscsi",
+    "cinder",
+    "cephfs",
+    "azureFile",
+    "vsphereVolume",
+    "azureDisk",
+    "photonPersistentDisk",
+];
+
+fn has_mount_options(volume: &Value) -> bool {
+    volume["metadata"]["annotations"].get(MOUNT_OPTIONS).is_some()
+}
+
+fn validate(object: &Value, old: &Value, errors: &mut Errors) {
     let name = text(get(object, "metadata"), "name");
     persistent_volume_spec::validate(get(object, "spec"), name, &Path::new("spec"), errors);
+    if has_mount_options(object)
+        && !has_mount_options(old)
+        && !MOUNTED_SOURCES.iter().any(|source| has(&object["spec"], source))
+    {
+        let why = "may not specify mount options for this volume type";
+        errors.forbidden(&Path::new("metadata.annotations").child(MOUNT_OPTIONS), why);
+    }
 }
 
 /// The source and the volume mode are immutable.
 fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
-    validate_create(new, errors);
+    validate(new, old, errors);
     let (now, before) = (get(new, "spec"), get(old, "spec"));
     let bare = |spec: &Value| {
         let mut copy = spec.clone();
@@ -97,7 +127,11 @@ fn defaults(object: &mut Value) {
 }
 
 fn warnings(new: &Value, _old: Option<&Value>) -> Vec<String> {
-    let mut out = Vec::new();
+    let mut out = Vec::from_iter(volume_claim::class_annotation_warning(new));
+    if has_mount_options(new) {
+        let what = r#"deprecated since v1.31; use "mountOptions" attribute instead"#;
+        out.push(format!("metadata.annotations[{MOUNT_OPTIONS}]: {what}"));
+    }
     let spec = get(new, "spec");
     volume_source::deprecation_warnings(spec, "spec", &["flocker", "quobyte"], &mut out);
     if text(spec, "persistentVolumeReclaimPolicy") == "Recycle" {

@@ -35,7 +35,11 @@ fn validate_update(new: &Value, old: &Value, errors: &mut Errors) {
     let (now, before) = (get(new, "spec"), get(old, "spec"));
     let class = "volume.beta.kubernetes.io/storage-class";
     let annotation = |object: &Value| get(object, "/metadata/annotations").get(class).cloned();
-    if annotation(new) != annotation(old) {
+    // The class can move from the annotation to the field.
+    let has_moved = !has(before, "storageClassName")
+        && annotation(new).is_none()
+        && annotation(old).is_some_and(|class| class == now["storageClassName"]);
+    if annotation(new) != annotation(old) && !has_moved {
         let path = Path::new("metadata");
         let path = path.child("annotations");
         let new = annotation(new).unwrap_or_else(|| "".into());
@@ -119,7 +123,7 @@ fn put(object: &mut Value, key: &str, value: &Value) {
 }
 
 fn warnings(new: &Value, _old: Option<&Value>) -> Vec<String> {
-    let mut out = Vec::new();
+    let mut out = Vec::from_iter(volume_claim::class_annotation_warning(new));
     volume_claim::spec_warnings(get(new, "spec"), "spec", &mut out);
     out
 }

@@ -43,6 +43,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     warnings,
     cells: cells::cells,
     row_conditions: cells::row_conditions,
+    status_addresses: &[("/podIPs", ".ip"), ("/hostIPs", ".ip")],
     ..KindDef::DEFAULT
 };
 

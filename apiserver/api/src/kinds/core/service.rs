@@ -38,6 +38,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
         "spec.loadBalancerSourceRanges",
         "all source addresses are let in",
     )),
+    status_addresses: &[("/loadBalancer/ingress", "")],
     ..KindDef::DEFAULT
 };
 

@@ -20,6 +20,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_update,
     warnings,
     cells,
+    status_addresses: &[("/loadBalancer/ingress", "")],
     ..KindDef::DEFAULT
 };
 

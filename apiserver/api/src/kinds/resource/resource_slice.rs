@@ -23,6 +23,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create: |slice, errors| validate(slice, &Value::Null, errors),
     validate_update,
+    warnings,
     cells,
     no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
@@ -368,4 +369,14 @@ fn cells(row: &Row<'_>) -> Vec<Value> {
         row.text("/spec/pool/name").into(),
         row.age(),
     ]
+}
+
+fn warnings(slice: &Value, _old: Option<&Value>) -> Vec<String> {
+    let driver = text(slice, "/spec/driver");
+    let warning = || {
+        format!(
+            "spec.driver: driver names should be lowercase; {driver:?} contains uppercase characters"
+        )
+    };
+    Vec::from_iter(driver.contains(char::is_uppercase).then(warning))
 }

@@ -62,7 +62,12 @@ impl<'s> Schema<'s> {
     pub(super) fn keys(self) -> impl Iterator<Item = &'s str> {
         self.0
             .iter()
-            .filter(move |(key, value)| value.is_array() || self.has(key))
+            .filter(move |(key, value)| {
+                value.is_array()
+                    || self.has(key)
+                    || matches!(key.as_str(), "default" | "additionalProperties")
+                        && !value.is_null()
+            })
             .map(|(key, _)| key.as_str())
     }
 

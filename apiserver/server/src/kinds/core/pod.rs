@@ -99,6 +99,7 @@ impl Strategy for Pod {
                         fields::copy(object, old, path);
                     }
                 }
+                keep_observed_generations(object, old);
                 if fields::has(old, "/metadata/deletionGracePeriodSeconds") {
                     fields::copy(object, old, "/metadata/deletionGracePeriodSeconds");
                 }
@@ -123,6 +124,9 @@ impl Strategy for Pod {
         let mut errors = Vec::new();
         match (old, ctx.subresource) {
             (Some(old), Subresource::None) => change::check(object, old, &mut errors),
+            (Some(old), Subresource::EphemeralContainers) => {
+                return change::check_ephemeral(object, old);
+            }
             (Some(old), Subresource::Resize) => return resize::check(object, old),
             _ => {}
         }
@@ -155,6 +159,18 @@ fn needs_at_most_one_instance(object: &Value) -> bool {
     }) || any("/spec/volumes", |volume| {
         volume.get("persistentVolumeClaim").or_else(|| volume.get("ephemeral")).is_some()
     })
+}
+
+/// Keeps the `observedGeneration` of conditions that a client writes without one.
+fn keep_observed_generations(object: &mut Value, old: &Value) {
+    let before = fields::list(old, "/status/conditions");
+    for condition in fields::list_mut(object, "/status/conditions") {
+        if !fields::has(condition, "/observedGeneration")
+            && let Some(old) = before.iter().find(|old| old["type"] == condition["type"])
+        {
+            fields::copy(condition, old, "/observedGeneration");
+        }
+    }
 }
 
 #[cfg(test)]

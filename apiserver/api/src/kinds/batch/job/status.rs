@@ -11,7 +11,7 @@ use crate::{
     status::{Errors, Path},
 };
 
-fn has_condition(job: &Value, condition: &str) -> bool {
+pub(super) fn has_condition(job: &Value, condition: &str) -> bool {
     let conditions = list(get(job, "status"), "conditions").iter();
     let mut conditions = conditions.filter(|c| text(c, "type") == condition);
     conditions.any(|c| text(c, "status") == "True")
@@ -50,21 +50,32 @@ pub(crate) fn validate(new: &Value, old: &Value, errors: &mut Errors) {
         refuse(why, errors);
     }
     finished(new, old, &path, errors);
-    for condition in ["Complete", "Failed"] {
-        if has_condition(old, condition) && !has_condition(new, condition) {
-            refuse(&format!("cannot disable the terminal {condition}=True condition"), errors);
+    for condition in ["Failed", "FailureTarget"] {
+        if has_condition(new, "SuccessCriteriaMet") && has_condition(new, condition) {
+            refuse(
+                &format!("cannot set SuccessCriteriaMet=True and {condition}=true conditions"),
+                errors,
+            );
         }
     }
-    for condition in ["FailureTarget", "SuccessCriteriaMet"] {
+    if complete && has(new, "/spec/successPolicy") && !has_condition(new, "SuccessCriteriaMet") {
+        let why =
+            "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True";
+        refuse(why, errors);
+    }
+    for condition in ["Failed", "Complete", "FailureTarget", "SuccessCriteriaMet"] {
         if has_condition(old, condition) && !has_condition(new, condition) {
-            refuse(&format!("cannot disable the {condition}=True condition"), errors);
+            let terminal = if condition == "SuccessCriteriaMet" { "" } else { "terminal " };
+            refuse(&format!("cannot disable the {terminal}{condition}=True condition"), errors);
         }
     }
     started(new, old, &path, errors);
-    let indexed = get(new, "/spec/completionMode") == "Indexed";
+    // An elastic Job loses succeeded indexes when it is scaled down.
+    let is_elastic = get(new, "/spec/completionMode") == "Indexed"
+        && get(new, "/spec/completions") == get(new, "/spec/parallelism");
     for key in ["failed", "succeeded"] {
         let (count, past) = (integer(now, key).unwrap_or(0), integer(before, key).unwrap_or(0));
-        if count < past && !(key == "succeeded" && indexed) {
+        if count < past && !(key == "succeeded" && is_elastic) {
             let why = format!("cannot decrease the {key} counter");
             errors.invalid(&path.child(key), count, &why);
         }
@@ -104,7 +115,7 @@ fn times(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     }
     // Canonical times can be compared as strings.
     if let (Some(start), Some(done)) = (get(now, "startTime").as_str(), end.as_str())
-        && moved
+        && (moved || before["startTime"] != start)
         && done < start
     {
         errors.invalid(&at_end, done, "must be equal to or after `startTime`");
@@ -140,7 +151,7 @@ fn finished(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     idle("terminating", errors);
     indexes(new, old, path, errors);
     let never_ran = new["spec"]["suspend"] == true && new["spec"]["completions"] == 0;
-    if ended_now && !never_ran && !has(now, "startTime") {
+    if (ended_now || done && has(before, "startTime")) && !never_ran && !has(now, "startTime") {
         errors.required(&path.child("startTime"), "startTime is required for finished job");
     }
     let (ready, active) = (integer(now, "ready"), integer(now, "active").unwrap_or(0));
@@ -164,6 +175,13 @@ fn indexes(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
     if !failed.is_null() && !per_index && failed != get(before, "failedIndexes") {
         let why = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
         errors.invalid(&path.child("failedIndexes"), failed.clone(), why);
+    }
+    if (failed != get(before, "failedIndexes") || completed != text(before, "completedIndexes"))
+        && let Some(completions) = integer(new, "/spec/completions")
+        && let Some(index) = overlap(completed, text(now, "failedIndexes"), completions)
+    {
+        let why = format!("failedIndexes and completedIndexes overlap at index: {index}");
+        errors.invalid(&path.child("failedIndexes"), failed.clone(), &why);
     }
     for (key, applies) in [("completedIndexes", true), ("failedIndexes", per_index)] {
         if applies
@@ -195,4 +213,22 @@ fn started(new: &Value, old: &Value, path: &Path<'_>, errors: &mut Errors) {
         let why = "field is immutable for unsuspended job once set";
         errors.invalid(&path.child("startTime"), get(now, "startTime").clone(), why);
     }
+}
+
+/// First index that two ascending lists of intervals have in common. Invalid intervals are skipped.
+fn overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
+    let interval = |text: &str| {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        first.parse::<i64>().ok().zip(last.parse::<i64>().ok().filter(|last| *last < completions))
+    };
+    let [mut one, mut other] = [one, other].map(|text| text.split(',').filter_map(interval));
+    let (mut left, mut right) = (one.next()?, other.next()?);
+    while left.1 < right.0 || right.1 < left.0 {
+        if left.0 <= right.0 {
+            left = one.next()?;
+        } else {
+            right = other.next()?;
+        }
+    }
+    Some(left.0.max(right.0))
 }

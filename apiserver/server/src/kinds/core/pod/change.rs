@@ -7,12 +7,21 @@ use serde_json::Value;
 
 use crate::fields;
 
+/// Annotation of mirror Pods.
+pub(super) const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
 /// Mutable fields with their own checks.
 const CHECKED_SEPARATELY: [&str; 3] =
     ["/activeDeadlineSeconds", "/tolerations", "/schedulingGates"];
 /// Metadata that a write to a subresource takes from the request.
-const REQUEST_METADATA: [&str; 5] =
-    ["name", "namespace", "resourceVersion", "uid", "managedFields"];
+const REQUEST_METADATA: [&str; 7] = [
+    "name",
+    "generateName",
+    "namespace",
+    "resourceVersion",
+    "uid",
+    "deletionGracePeriodSeconds",
+    "managedFields",
+];
 /// Node selector terms of the required node affinity.
 const NODE_SELECTOR_TERMS: &str =
     "/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms";
@@ -124,6 +133,31 @@ fn check_node_selector_terms(masked: &Value, before: &Value, errors: &mut Vec<Fi
             errors.push(FieldError::invalid_raw(&format!("{path}[{at}]"), shown, why));
         }
     }
+}
+
+/// Ephemeral containers can only be added (`ValidatePodEphemeralContainersUpdate`).
+pub(super) fn check_ephemeral(new: &Value, old: &Value) -> Vec<FieldError> {
+    if fields::has(old, MIRROR) {
+        return vec![FieldError::forbidden(
+            "[]",
+            "static pods do not support ephemeral containers",
+        )];
+    }
+    let [now, before] = [new, old].map(|pod| fields::list(pod, "/spec/ephemeralContainers"));
+    let check = |old: &Value| {
+        let name = fields::text(old, "/name");
+        let what = match now.iter().rfind(|new| new["name"] == name) {
+            Some(new) if new == old => return None,
+            Some(new) => format!(
+                "changed{}",
+                go_text::difference("io.k8s.api.core.v1.EphemeralContainer", old, new)
+            ),
+            None => "removed\n".to_owned(),
+        };
+        let why = format!("existing ephemeral containers {name:?} may not be {what}");
+        Some(FieldError::forbidden("spec.ephemeralContainers", &why))
+    };
+    before.iter().filter_map(check).collect()
 }
 
 #[cfg(test)]

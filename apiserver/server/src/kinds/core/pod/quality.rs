@@ -1,5 +1,6 @@
 //! Quality of service (QoS) class of a Pod, from the requests and limits of its containers.
 
+use api::quantity::Quantity;
 use serde_json::Value;
 
 use crate::fields;
@@ -35,10 +36,10 @@ fn has_quantity(resources: &Value, path: &str) -> bool {
     QOS_RESOURCES.iter().any(|name| quantity(resources, path, name).is_some())
 }
 
-/// Quantity of a resource; `None` for zero. Stored quantities are canonical, so that they can be compared as strings.
-fn quantity<'a>(resources: &'a Value, path: &str, name: &str) -> Option<&'a str> {
-    let quantity = fields::find(resources, path)?.get(name)?.as_str()?;
-    (quantity != "0").then_some(quantity)
+/// Quantity of a resource; `None` for zero.
+fn quantity(resources: &Value, path: &str, name: &str) -> Option<Quantity> {
+    let text = fields::find(resources, path)?.get(name)?.as_str()?;
+    text.parse().ok().filter(|_| text != "0")
 }
 
 #[cfg(test)]
@@ -53,6 +54,8 @@ mod tests {
         assert_eq!(class(&pod(json!({"requests": all, "limits": all}))), "Guaranteed");
         assert_eq!(class(&pod(json!({"requests": all}))), "Burstable");
         assert_eq!(class(&pod(json!({}))), "BestEffort");
+        let bytes = json!({"cpu": "1", "memory": "1073741824"});
+        assert_eq!(class(&pod(json!({"requests": bytes, "limits": all}))), "Guaranteed");
         assert_eq!(class(&pod(json!({"requests": {"cpu": "0"}}))), "BestEffort");
     }
 }

@@ -10,31 +10,30 @@ use crate::fields;
 const CONTAINER_LISTS: [&str; 2] = ["containers", "initContainers"];
 /// Resizable resources.
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
-/// Annotation of mirror Pods.
-const MIRROR: &str = "/metadata/annotations/kubernetes.io~1config.mirror";
 
-/// Restores all fields that a resize can't change.
+/// Restores all fields that a resize can't change. Other containers than the old ones are left for [`check`] to reject.
 pub(super) fn restore_others(object: &mut Value, old: &Value) {
     let wanted = object.get("spec").cloned().unwrap_or_default();
+    if !check_order(&wanted, &old["spec"]).is_empty() {
+        return;
+    }
     change::restore_all(object, old);
     for list in CONTAINER_LISTS {
-        let news = fields::list(&wanted, &format!("/{list}"));
-        for container in fields::list_mut(object, &format!("/spec/{list}")) {
-            let name = fields::text(container, "/name").to_owned();
-            if let Some(new) = news.iter().find(|new| fields::text(new, "/name") == name) {
-                fields::copy(container, new, "/resources");
-                fields::copy(container, new, "/resizePolicy");
-            }
+        let containers = fields::list_mut(object, &format!("/spec/{list}"));
+        for (container, new) in containers.iter_mut().zip(fields::list(&wanted, list)) {
+            fields::copy(container, new, "/resources");
+            fields::copy(container, new, "/resizePolicy");
         }
     }
     if let Some(resources) = wanted.get("resources") {
         fields::set(object, "/spec/resources", resources.clone());
     }
+    api::defaults::pod_level_resources(object);
 }
 
-/// Validates a resize.
+/// Validates a resize (`ValidatePodResize`).
 pub(super) fn check(new: &Value, old: &Value) -> Vec<FieldError> {
-    if fields::has(old, MIRROR) {
+    if fields::has(old, change::MIRROR) {
         return vec![FieldError::forbidden("[]", "static pods cannot be resized")];
     }
     if fields::text(old, "/spec/os/name") == "windows" {
@@ -46,31 +45,83 @@ pub(super) fn check(new: &Value, old: &Value) -> Vec<FieldError> {
         let why = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid("spec", class, why));
     }
-    let mut masked = new.get("spec").cloned().unwrap_or_default();
-    for list in CONTAINER_LISTS {
-        let olds = fields::list(old, &format!("/spec/{list}"));
-        let news = fields::list_mut(&mut masked, &format!("/{list}"));
-        for (at, (new, old)) in news.iter_mut().zip(olds).enumerate() {
-            let path = format!("spec.{list}[{at}].resources");
-            check_removed(new, old, &path, &mut errors);
-            reset_resources(new, old);
+    let statuses = fields::list(old, "/status/containerStatuses");
+    let running = statuses.iter().find(|status| fields::has(status, "/state/running"));
+    if running.is_some_and(|status| !fields::has(status, "/resources")) {
+        errors
+            .push(FieldError::forbidden("spec", "Pod running on node without support for resize"));
+    }
+    let (now, before) = (&new["spec"], &old["spec"]);
+    check_removed(now, before, "spec", &mut errors);
+    if fixed_resources(now) != fixed_resources(before) {
+        errors.push(FieldError::forbidden(
+            "spec",
+            "only cpu and memory resources are mutable at pod-level",
+        ));
+    }
+    let misplaced = check_order(now, before);
+    if misplaced.is_empty() {
+        for list in CONTAINER_LISTS {
+            check_containers(now, before, list, &mut errors);
         }
     }
-    fields::copy(&mut masked, &old["spec"], "/resources");
-    if masked != without_empty_resources(&old["spec"]) {
-        let why = "only cpu and memory resources are mutable";
-        errors.push(FieldError::forbidden("spec", why));
+    errors.extend(misplaced);
+    errors
+}
+
+/// Requires the same containers in the same order.
+fn check_order(now: &Value, before: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for list in CONTAINER_LISTS {
+        let (news, olds) = (fields::list(now, list), fields::list(before, list));
+        if news.len() != olds.len() {
+            let why = format!("{list} may not be added or removed on resize");
+            errors.push(FieldError::forbidden(&format!("spec.{list}"), &why));
+            continue;
+        }
+        for at in (0..news.len()).filter(|at| news[*at]["name"] != olds[*at]["name"]) {
+            let why = format!("{list} may not be renamed or reordered on resize");
+            errors.push(FieldError::forbidden(&format!("spec.{list}[{at}].name"), &why));
+        }
     }
     errors
 }
 
-/// Rejects the removal of requests and limits.
+fn check_containers(now: &Value, before: &Value, list: &str, errors: &mut Vec<FieldError>) {
+    let is_init = list == "initContainers";
+    let pairs = fields::list(now, list).iter().zip(fields::list(before, list)).enumerate();
+    for (at, (new, old)) in pairs.filter(|(_, (new, old))| new != old) {
+        let path = format!("spec.{list}[{at}]");
+        check_removed(new, old, &path, errors);
+        if fixed_resources(new) != fixed_resources(old)
+            || new["resizePolicy"] != old["resizePolicy"]
+        {
+            let (path, place) = if is_init {
+                (path.as_str(), " for init or sidecar containers")
+            } else {
+                ("spec", "")
+            };
+            let why = format!("only cpu and memory resources{place} are mutable");
+            errors.push(FieldError::forbidden(path, &why));
+        }
+        let restarts = fields::list(new, "resizePolicy")
+            .iter()
+            .any(|policy| policy["restartPolicy"] == "RestartContainer");
+        if is_init && restarts && new["restartPolicy"] != "Always" {
+            let why = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+            errors.push(FieldError::forbidden(&path, why));
+        }
+    }
+}
+
+/// Rejects the removal of requests and limits from a container or a Pod's spec.
 fn check_removed(new: &Value, old: &Value, path: &str, errors: &mut Vec<FieldError>) {
-    for (key, noun) in [("requests", "requests"), ("limits", "limits")] {
-        let (now, then) = (map(new, key), map(old, key));
-        if RESIZABLE.iter().any(|name| then.contains_key(*name) && !now.contains_key(*name)) {
-            let why = format!("resource {noun} cannot be removed");
-            errors.push(FieldError::forbidden(&format!("{path}.{key}"), &why));
+    let level = if path == "spec" { "pod-level " } else { "" };
+    for key in ["requests", "limits"] {
+        let now = map(new, key);
+        if map(old, key).keys().any(|name| !now.contains_key(name)) {
+            let why = format!("{level}resource {key} cannot be removed");
+            errors.push(FieldError::forbidden(&format!("{path}.resources.{key}"), &why));
         }
     }
 }
@@ -80,33 +131,14 @@ fn map(container: &Value, key: &str) -> Map<String, Value> {
     map.cloned().unwrap_or_default()
 }
 
-/// Resets CPU and memory to the old values, so that other changes remain visible.
-fn reset_resources(new: &mut Value, old: &Value) {
-    for key in ["requests", "limits"] {
-        let (mut now, then) = (map(new, key), map(old, key));
-        for name in RESIZABLE {
-            now.remove(name);
-            now.extend(then.get(name).map(|amount| (name.to_owned(), amount.clone())));
-        }
-        let path = format!("/resources/{key}");
-        if now.is_empty() {
-            fields::remove(new, &path);
-        } else {
-            fields::set(new, &path, now);
-        }
-    }
-}
-
-/// Removes empty resource maps of containers.
-fn without_empty_resources(spec: &Value) -> Value {
-    let mut spec = spec.clone();
-    for list in CONTAINER_LISTS {
-        for container in fields::list_mut(&mut spec, &format!("/{list}")) {
-            let old = container.clone();
-            reset_resources(container, &old);
-        }
-    }
-    spec
+/// Requests, limits and claims that a resize can't change.
+fn fixed_resources(holder: &Value) -> ([Map<String, Value>; 2], &[Value]) {
+    let amounts = ["requests", "limits"].map(|key| {
+        let mut amounts = map(holder, key);
+        amounts.retain(|name, _| !RESIZABLE.contains(&name.as_str()));
+        amounts
+    });
+    (amounts, fields::list(holder, "/resources/claims"))
 }
 
 #[cfg(test)]
