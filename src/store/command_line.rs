@@ -37,7 +37,6 @@ const IGNORED: &[Ignored] = &[
     Ignored("v2-deprecation", true),
     Ignored("client-cert-file", true),
     Ignored("client-key-file", true),
-    Ignored("peer-skip-client-san-verification", false),
     Ignored("self-signed-cert-validity", true),
     Ignored("enable-pprof", false),
     Ignored("metrics", true),

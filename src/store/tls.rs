@@ -18,6 +18,7 @@ const COMMON_NAME: &str = "trireme store";
 #[command(
     mut_arg("client_cert_auth", switch),
     mut_arg("peer_client_cert_auth", switch),
+    mut_arg("peer_skip_client_san_verification", switch),
     mut_arg("auto_tls", switch),
     mut_arg("peer_auto_tls", switch)
 )]
@@ -61,9 +62,13 @@ pub(crate) struct TlsFlags {
     /// Certificate authority of peers. Without it, peers need no certificate and trust the one in --peer-cert-file.
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Require a certificate of --peer-trusted-ca-file from peers.
+    /// Require a certificate of --peer-trusted-ca-file from peers. If it has host names or addresses, the peer must
+    /// connect from one of them.
     #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH")]
     peer_client_cert_auth: bool,
+    /// Accept peers that connect from another address than their certificate names, as behind NAT.
+    #[arg(long, env = "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION")]
+    peer_skip_client_san_verification: bool,
     /// Client certificate for outgoing peer connections [default: --peer-cert-file].
     #[arg(long, env = "ETCD_PEER_CLIENT_CERT_FILE")]
     peer_client_cert_file: Option<PathBuf>,
@@ -247,6 +252,8 @@ impl TlsFlags {
                 crl: self.peer_crl_file.clone(),
                 allowed,
                 limits,
+                verifies_address: self.peer_client_cert_auth
+                    && !self.peer_skip_client_san_verification,
             }),
             _ if has_ca => {
                 bail!("--peer-trusted-ca-file needs --peer-cert-file and --peer-key-file")

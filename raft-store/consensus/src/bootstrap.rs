@@ -1,5 +1,4 @@
-//! First entries of a log: those of a new cluster, of a cluster restored from a snapshot, and of
-//! the last survivor of a cluster that continues alone.
+//! First entries of a log: those of a new cluster, and of a cluster restored from a snapshot.
 
 use std::{collections::BTreeMap, fs};
 
@@ -11,7 +10,7 @@ use crate::{
     Config, Error, Initial,
     identity::Identity,
     log::LogStore,
-    types::{LogId, Membership, Node, Raft, RaftEntry, RaftPayload, StoredMembership, Vote},
+    types::{LogId, Membership, Node, Raft, StoredMembership, Vote},
     wire,
 };
 
@@ -51,7 +50,8 @@ pub async fn create_restored_log(config: &Config) -> Result<Bytes, Error> {
     if log.get_log_state().await.map_err(failed)?.last_log_id.is_some() {
         return Err(Error::Config(format!("{} has a log already", config.data_dir.display())));
     }
-    Identity::load(config, &log).await?;
+    let identity = Identity::load(config, &log).await?;
+    identity.incarnations.update(|record| record.is_restored = true).await?;
     let at = LogId::new_term_index(RESTORED_STATE.0, RESTORED_STATE.1);
     let voters = initial_voters(config);
     let first = voters.keys().next().copied().unwrap_or(config.id);
@@ -62,31 +62,4 @@ pub async fn create_restored_log(config: &Config) -> Result<Bytes, Error> {
         .map_err(|error| Error::Config(error.to_string()))?;
     let stored = StoredMembership::new(Some(at), members);
     Ok(wire::applied_state(Some(&at), &stored).encode_to_vec().into())
-}
-
-/// Makes this member the only one of its cluster, in a new term.
-///
-/// All entries of its log count as committed: those behind its committed position may have been
-/// acknowledged.
-pub(crate) async fn force_new_cluster(config: &Config, log: &mut LogStore) -> Result<(), Error> {
-    let failed = |source| Error::io("forcing a new cluster", source);
-    let state = log.get_log_state().await.map_err(failed)?;
-    let Some(last) = state.last_log_id else { return Ok(()) };
-    let vote = openraft::RaftLogReader::read_vote(log).await.map_err(failed)?;
-    let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term) + 1;
-    let node = Node {
-        name: config.name.clone(),
-        peer_urls: config.peer_urls.clone(),
-        auto_promote: false,
-    };
-    let nodes = BTreeMap::from([(config.id, node)]);
-    let members = Membership::new(vec![[config.id].into()], nodes)
-        .map_err(|error| Error::Config(error.to_string()))?;
-    let entry = RaftEntry {
-        log_id: LogId::new_term_index(term, last.index + 1),
-        payload: RaftPayload::Membership(members),
-    };
-    log.force(entry, Vote::new(term, config.id)).await.map_err(failed)?;
-    tracing::warn!(member = format!("{:x}", config.id), term, "forced a new cluster of one member");
-    Ok(())
 }

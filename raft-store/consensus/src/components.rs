@@ -129,7 +129,7 @@ impl Components {
         let components = Self {
             lifecycle: Lifecycle::new(stop),
             leader,
-            removed: RemovedMembers::load(log.clone())?,
+            removed: RemovedMembers::load(log.clone(), identity.clone())?,
             proposals,
             read_indexes: Arc::new(read_indexes),
             membership: Arc::new(membership),
@@ -177,7 +177,7 @@ impl Components {
             async move { disk_space.run(|| transfers.hand_over()).await },
         );
         spawn("consensus-log-compaction", self.compactor.clone().run());
-        spawn("consensus-promotion", self.membership.clone().promote_new_members());
+        spawn("consensus-membership", self.membership.clone().run());
         // A member that is alone has no peers to wait for.
         let elections = self.elections.clone();
         spawn("consensus-first-election", async move { elections.hasten_first_election().await });

@@ -21,7 +21,7 @@ pub const DEFAULT_ELECTION: Duration = Duration::from_millis(500);
 /// Configuration of a member.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// This member's id, from [`member_id`].
+    /// This member's id as a founder, from [`member_id`]. A member that joins gets its id from the cluster.
     pub id: u64,
     /// Human-readable name, unique in the cluster.
     pub name: String,
@@ -54,7 +54,7 @@ pub struct Config {
     /// 10,000.
     pub keep_entries: u64,
     /// Removes all other members from the cluster at the start: for the last survivor of a lost
-    /// majority.
+    /// majority. Ignored if the last start had it too, or while the cluster can work.
     pub force_new_cluster: bool,
     /// Space for the log on a full disk.
     pub reserve: Reserve,
@@ -141,6 +141,8 @@ pub struct PeerTls {
     pub crl: Option<PathBuf>,
     /// Names that are accepted in members' certificates.
     pub allowed: Allowed,
+    /// Whether a certificate with host names or addresses must name the address from which its peer connects.
+    pub verifies_address: bool,
     /// TLS versions and cipher suites of the listener. `crl` and `allowed` replace its other fields.
     pub limits: Limits,
 }
@@ -159,7 +161,7 @@ pub struct Member {
     pub learner: bool,
 }
 
-/// Derives a member's id from its URLs and the cluster's token, like etcd. Never 0.
+/// Derives a founding member's id from its URLs and the cluster's token, like etcd. Never 0.
 pub fn member_id(peer_urls: &[String], token: &str) -> u64 {
     let mut urls: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     urls.sort_unstable();

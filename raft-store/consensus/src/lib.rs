@@ -19,6 +19,7 @@
 //! | linearizable reads | [`read_index`] |
 //! | requests through elections, without taking effect twice | [`proposals`] |
 //! | adding, promoting and removing members | [`membership`], [`removed_members`] |
+//! | joining and wiped members; a lost majority | [`discovery`], [`incarnation`], [`forced_recovery`] |
 //! | messages between members; the task that runs Raft | [`net`], [`task_group`] |
 //! | snapshots | [`adapter`], [`snapshot`], [`incoming_snapshots`] |
 //! | full and slow disks | [`reserve`], [`disk_space`], [`slow_disk`] |
@@ -37,11 +38,13 @@ mod early_commit;
 mod environment;
 mod error;
 mod failure_detection;
+mod forced_recovery;
 #[cfg(test)]
 mod fuzz;
 mod handle;
 mod health;
 mod identity;
+mod incarnation;
 mod incoming_snapshots;
 mod leader_client;
 mod leader_transfer;

@@ -2,6 +2,10 @@
 //!
 //! A new member always joins as a learner, so that the cluster never waits for a vote that cannot
 //! come. Unless it was added to stay a learner, the leader promotes it once it has caught up.
+//!
+//! A change of voters takes two entries: a *joint* membership, which needs majorities of the old and the new voters, then
+//! the new voters alone. openraft writes the second only for a caller that still waits. So a leader that finds a joint
+//! membership completes it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,6 +20,7 @@ use openraft::{
 use proto::peer::{
     Change as WireChange, Member as WireMember, change::Kind, forward_request::Request,
 };
+use stdx::FailureLog;
 use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
@@ -29,7 +34,7 @@ use crate::{
 
 /// Time for a change, elections and other changes included.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between checks for learners that can be promoted.
+/// Time between checks for an interrupted change, and for learners that can be promoted.
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One change.
@@ -43,6 +48,15 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// Whether a membership is the joint one of this change.
+    fn is_begun_in(&self, membership: &Membership) -> bool {
+        match (self, membership.get_joint_config().as_slice()) {
+            (Self::Promote(id), [old, new]) => !old.contains(id) && new.contains(id),
+            (Self::Remove(id), [old, new]) => old.contains(id) && !new.contains(id),
+            _ => false,
+        }
+    }
+
     fn to_wire(&self) -> WireChange {
         let only_id = |id: u64| WireMember { id, ..WireMember::default() };
         let whole = |member: &Member| WireMember {
@@ -123,6 +137,13 @@ impl MembershipChanges {
             Change::TransferLeader(_) => None,
             _ => self.turn.acquire().await.ok(),
         };
+        if !matches!(change, Change::TransferLeader(_)) {
+            let is_repeated = change.is_begun_in(&self.replica.membership());
+            self.complete_joint().await?;
+            if is_repeated {
+                return Ok(());
+            }
+        }
         let membership = self.replica.membership();
         match change {
             Change::TransferLeader(to) => self.transfers.transfer_to(to).await,
@@ -147,6 +168,15 @@ impl MembershipChanges {
                 self.write(ChangeMembers::SetNodes(BTreeMap::from([(id, new)])), true).await
             }
         }
+    }
+
+    /// Completes an interrupted change of voters. Any other change would keep a removed voter as a learner.
+    async fn complete_joint(&self) -> Result<(), Error> {
+        if self.replica.membership().get_joint_config().len() > 1 {
+            self.write(ChangeMembers::AddVoterIds(BTreeSet::new()), false).await?;
+            tracing::info!("interrupted change of voters completed");
+        }
+        Ok(())
     }
 
     async fn promote(&self, id: u64) -> Result<(), Error> {
@@ -196,30 +226,32 @@ impl MembershipChanges {
         Err(Error::Membership(text.to_owned()))
     }
 
-    /// While this member leads, promotes new members that have caught up.
-    pub(crate) async fn promote_new_members(self: Arc<Self>) {
+    /// While this member leads, makes the changes for which no request waits.
+    pub(crate) async fn run(self: Arc<Self>) {
         let mut interval = tokio::time::interval(PROMOTION_INTERVAL);
+        let mut failures = FailureLog::new("change of voters");
         while self.replica.stop.guard(interval.tick()).await.is_some() {
-            if !self.replica.is_leader() {
-                continue;
-            }
-            let Ok(_turn) = self.turn.try_acquire() else { continue };
-            let membership = self.replica.membership();
-            let ready = membership.learner_ids().find(|id| {
-                let is_new = membership.get_node(id).is_some_and(|node| node.auto_promote);
-                is_new && self.replica.is_in_sync(*id)
-            });
-            if let Some(id) = ready {
-                let member = format!("{id:x}");
-                match self.promote(id).await {
-                    Ok(()) => tracing::info!(member, "new member promoted to voter"),
-                    Err(error) => {
-                        let error = stdx::chain(&error);
-                        tracing::debug!(member, error, "new member not promoted");
-                    }
-                }
+            if self.replica.is_leader()
+                && let Ok(_turn) = self.turn.try_acquire()
+            {
+                failures.record(&self.advance().await);
             }
         }
+    }
+
+    /// Completes an interrupted change, and promotes a new member that has caught up.
+    async fn advance(&self) -> Result<(), Error> {
+        self.complete_joint().await?;
+        let membership = self.replica.membership();
+        let ready = membership.learner_ids().find(|id| {
+            let is_new = membership.get_node(id).is_some_and(|node| node.auto_promote);
+            is_new && self.replica.is_in_sync(*id)
+        });
+        if let Some(id) = ready {
+            self.promote(id).await?;
+            tracing::info!(member = format!("{id:x}"), "new member promoted to voter");
+        }
+        Ok(())
     }
 }
 
@@ -231,8 +263,7 @@ fn node(member: Member) -> Node {
     Node { name: member.name, peer_urls: member.peer_urls, auto_promote: !member.learner }
 }
 
-/// Ids are derived from URLs, so a member with a known id mostly has known URLs, too. The error
-/// then names those.
+/// Rejects a known id and known URLs. If both are known, the error names the URLs.
 fn check_new(membership: &Membership, member: &Member) -> Result<(), Error> {
     if membership.get_node(&member.id).is_some_and(|node| !share_url(node, member)) {
         return Err(Error::Membership("member ID already exist".to_owned()));

@@ -14,6 +14,7 @@ pub(crate) mod link;
 mod requests;
 mod round_trips;
 pub(crate) mod service;
+mod source_address;
 mod streams;
 
 use std::{collections::VecDeque, future::Future, io, pin::Pin, sync::Arc, time::Duration};

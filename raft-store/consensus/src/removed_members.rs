@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use crate::{log::LogStore, types::Membership};
+use crate::{identity::Identity, log::LogStore, types::Membership};
 
 /// Message of the status that rejects a removed member; part of the protocol between members.
 const REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
@@ -20,6 +20,7 @@ const REMOVED_NOTE: &str = "removed";
 /// Members known to be removed.
 pub(crate) struct RemovedMembers {
     log: LogStore,
+    identity: Arc<Identity>,
     ids: watch::Sender<Arc<BTreeSet<u64>>>,
     /// Members as of the last committed membership.
     members: Mutex<BTreeSet<u64>>,
@@ -27,11 +28,9 @@ pub(crate) struct RemovedMembers {
 
 impl RemovedMembers {
     /// Reads the list that [`follow`](Self::follow) has saved.
-    pub(crate) fn load(log: LogStore) -> io::Result<Self> {
-        let note = log.note(REMOVED_NOTE)?.unwrap_or_default();
-        let (numbers, _) = note.as_chunks::<8>();
-        let ids: BTreeSet<u64> = numbers.iter().map(|bytes| u64::from_be_bytes(*bytes)).collect();
-        Ok(Self { log, ids: watch::Sender::new(Arc::new(ids)), members: Mutex::default() })
+    pub(crate) fn load(log: LogStore, identity: Arc<Identity>) -> io::Result<Self> {
+        let ids = watch::Sender::new(Arc::new(read(&log)?));
+        Ok(Self { log, identity, ids, members: Mutex::default() })
     }
 
     /// Rejects a request of a removed member.
@@ -55,23 +54,45 @@ impl RemovedMembers {
     /// Takes a committed membership: members of the one before that are missing now were removed.
     pub(crate) fn follow(&self, membership: &Membership) {
         let now: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
+        // A new member replays the memberships from before its addition. In the logs of older versions, an id that they
+        // remove may belong to a member again.
+        if !now.contains(&self.identity.id()) {
+            return;
+        }
         let before = std::mem::replace(&mut *self.members.lock(), now.clone());
         let old = self.ids.borrow().clone();
-        // A removed member may have been added again.
+        // An older version may have added a removed id again.
         let ids: BTreeSet<u64> =
             old.union(&before).filter(|id| !now.contains(id)).copied().collect();
         if ids == *old {
             return;
         }
-        let note: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
-        self.ids.send_replace(Arc::new(ids));
-        let log = self.log.clone();
+        let ids = Arc::new(ids);
+        self.ids.send_replace(ids.clone());
+        let (log, incarnations) = (self.log.clone(), self.identity.incarnations.clone());
         stdx::task::spawn("consensus-removed-members", async move {
-            if let Err(error) = log.set_note(REMOVED_NOTE, note).await {
+            incarnations.forget(ids.clone()).await;
+            if let Err(error) = write(&log, &ids).await {
                 tracing::warn!(%error, "list of removed members not saved");
             }
         });
     }
+}
+
+/// Adds to the saved list of a member that has not started yet.
+pub(crate) async fn add(log: &LogStore, mut ids: BTreeSet<u64>) -> io::Result<()> {
+    ids.extend(read(log)?);
+    write(log, &ids).await
+}
+
+fn read(log: &LogStore) -> io::Result<BTreeSet<u64>> {
+    let note = log.note(REMOVED_NOTE)?.unwrap_or_default();
+    Ok(note.as_chunks::<8>().0.iter().map(|bytes| u64::from_be_bytes(*bytes)).collect())
+}
+
+async fn write(log: &LogStore, ids: &BTreeSet<u64>) -> io::Result<()> {
+    let note = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
+    log.set_note(REMOVED_NOTE, note).await
 }
 
 /// Whether a peer reports that this member was removed.

@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-use openraft::SnapshotPolicy;
+use openraft::{SnapshotPolicy, storage::RaftLogStorage};
+use proto::peer::incarnation::Exclusion;
 use stdx::{
     Shutdown,
     serve::{Accept, Address, Listener},
@@ -29,7 +30,10 @@ use crate::{
     components::{Components, Foundation},
     discovery,
     failure_detection::fixed_election_timeout,
+    forced_recovery,
     identity::Identity,
+    incarnation::{self, Incarnations},
+    lifecycle::Outcome,
     log::LogStore,
     net::{Factory, link::Links, service},
     precise_timer::PreciseTimer,
@@ -103,15 +107,16 @@ pub async fn start_on<L: Accept>(
     let (components, channels) = Components::new(&config, foundation)
         .map_err(|source| Error::io("reading the list of removed members", source))?;
     let components = Arc::new(components);
-    serve(listener, server_tls.as_ref(), &components);
+    serve(listener, &config, server_tls.as_ref(), &components);
     for listener in more {
         match listener {
-            Listener::Tcp(listener) => serve(listener, server_tls.as_ref(), &components),
-            Listener::Unix(listener) => serve(listener, server_tls.as_ref(), &components),
+            Listener::Tcp(listener) => serve(listener, &config, server_tls.as_ref(), &components),
+            Listener::Unix(listener) => serve(listener, &config, server_tls.as_ref(), &components),
         }
     }
     components.spawn_tasks(channels);
     spawn_shutdown(&components, shutdown);
+    spawn_exclusion(components.clone());
     tracing::info!(member = format!("{:x}", config.id), name = config.name, "consensus started");
     Ok(Handle { components })
 }
@@ -127,6 +132,16 @@ fn spawn_shutdown(components: &Arc<Components>, shutdown: Shutdown) {
     });
 }
 
+/// Ends the member when a peer shows that its data is not the cluster's.
+fn spawn_exclusion(components: Arc<Components>) {
+    stdx::task::spawn("consensus-exclusion", async move {
+        let Components { replica, identity, lifecycle, .. } = &*components;
+        if let Some(exclusion) = replica.stop.guard(identity.incarnations.excluded()).await {
+            lifecycle.finish(Outcome::Failed(incarnation::explain(exclusion, replica.id)));
+        }
+    });
+}
+
 /// Listens on all configured addresses but the first.
 async fn more_listeners(config: &Config) -> Result<Vec<Listener>, Error> {
     let mut listeners = Vec::new();
@@ -138,10 +153,12 @@ async fn more_listeners(config: &Config) -> Result<Vec<Listener>, Error> {
 
 fn serve<L: Accept>(
     listener: L,
+    config: &Config,
     tls: Option<&Arc<rustls::ServerConfig>>,
     components: &Arc<Components>,
 ) {
-    let serving = service::listen(listener, tls.cloned(), components.clone());
+    let verifies_address = config.tls.as_ref().is_some_and(|tls| tls.verifies_address);
+    let serving = service::listen(listener, tls.cloned(), verifies_address, components.clone());
     stdx::task::spawn("consensus-listener", serving);
 }
 
@@ -161,19 +178,41 @@ async fn open_log(
             source,
         )
     })?;
-    if config.state == Initial::Existing && Identity::saved(&log)?.is_none() {
-        let finding = discovery::find_identity(config, tls);
-        if let Some(identity) = shutdown.guard(finding).await.ok_or(Error::Stopped)? {
-            config.id = identity.id();
-            identity.save(&log).await?;
-        }
+    if config.state == Initial::Existing {
+        shutdown.guard(join_if_new(config, tls, &mut log)).await.ok_or(Error::Stopped)??;
     }
     let identity = Identity::load(config, &log).await?;
     config.id = identity.id();
-    if config.force_new_cluster {
-        bootstrap::force_new_cluster(config, &mut log).await?;
+    forced_recovery::run_if_requested(config, tls, &mut log, machine, &identity).await?;
+    match identity.incarnations.record().exclusion() {
+        Exclusion::None => Ok((log, identity)),
+        exclusion => Err(Error::Config(incarnation::explain(exclusion, config.id))),
     }
-    Ok((log, identity))
+}
+
+/// Gets the identity from the cluster, if the data directory is new.
+///
+/// So is one in which a wiped member was rejected before it got any entry: etcd leaves nothing to delete after that.
+async fn join_if_new(
+    config: &Config,
+    tls: Option<&Arc<rustls::ClientConfig>>,
+    log: &mut LogStore,
+) -> Result<(), Error> {
+    let incarnations = Incarnations::load(log).await?;
+    let is_unused = incarnations.record().exclusion() == Exclusion::Wiped
+        && log.last().is_none_or(|last| last.index == 0)
+        && log.committed().borrow().is_none();
+    if Identity::saved(log)?.is_some() && !is_unused {
+        return Ok(());
+    }
+    let admission = discovery::find_identity(config, tls).await?;
+    if is_unused {
+        // The entry with the founders was made from this member's flags, and may not be the cluster's.
+        log.truncate_after(None).await.map_err(|source| Error::io("emptying the log", source))?;
+    }
+    incarnations.update(|record| record.recovery = admission.recovery).await?;
+    Identity::write(log, admission.id, admission.cluster).await?;
+    incarnations.update(|record| record.set_exclusion(Exclusion::None)).await
 }
 
 /// Starts openraft. Returns the position that the state machine has applied, too.

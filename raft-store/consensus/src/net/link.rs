@@ -222,6 +222,7 @@ impl Link {
             let value = MetadataValue::try_from(format!("{value:x}"));
             request.metadata_mut().insert(name, value.expect("hex digits are valid in headers"));
         }
+        self.identity.incarnations.add_headers(self.id, request.metadata_mut());
         request
     }
 
@@ -270,15 +271,29 @@ impl Link {
         &self,
         requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
     ) -> Result<Messages<pb::ForwardResponse>, Status> {
-        self.client(ConnectionKind::Control).membership(pb::MembershipRequest {}).await?;
+        let mut client = self.client(ConnectionKind::Control);
+        let peer = client.membership(pb::MembershipRequest::default()).await?.into_inner();
         let started = Instant::now();
         let bare = self.open_bare(FORWARD_PATH).await?;
         // A first estimate, from the connection and its upgrade.
         self.round_trips.record(started.elapsed() / 2);
         self.needs_grpc.store(bare.is_none(), Ordering::Relaxed);
-        match bare {
+        let opened = match bare {
             Some(connection) => Ok(connection.call(requests).boxed()),
             None => self.forward_by_grpc(requests).await,
+        };
+        let incarnations = &self.identity.incarnations;
+        match opened {
+            Ok(responses) => {
+                if peer.id == self.id {
+                    incarnations.remember(peer.id, peer.incarnation).await;
+                }
+                Ok(responses)
+            }
+            Err(status) => {
+                incarnations.handle_rejection(&status).await;
+                Err(status)
+            }
         }
     }
 

@@ -7,22 +7,27 @@ use http_body_util::BodyExt;
 use hyper::upgrade::OnUpgrade;
 use openraft::raft::TransferLeaderRequest;
 use prost::Message;
-use proto::peer::{self as pb, peer_server::PeerServer, snapshot_chunk::Part};
+use proto::peer::{
+    self as pb, membership_response::Freshness, peer_server::PeerServer, snapshot_chunk::Part,
+};
 use stdx::serve::{Accept, Body, PeerInfo};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use tower::ServiceExt;
 
 use super::{
     bare,
     limits::MAX_MESSAGE_BYTES,
     link::{APPEND_PATH, FORWARD_PATH, Messages, check_headers},
+    source_address::SourceAddressCheck,
     streams,
 };
 use crate::{
     adapter::Snapshot,
     components::Components,
+    discovery::CONFIRMATION_TIMEOUT,
+    incarnation,
     snapshot::{Receiver, blocking},
-    types::{SnapshotMeta, Vote},
+    types::{Membership, SnapshotMeta, Vote},
     wire,
 };
 
@@ -30,18 +35,25 @@ use crate::{
 pub(crate) async fn listen<L: Accept>(
     listener: L,
     tls: Option<Arc<rustls::ServerConfig>>,
+    verifies_address: bool,
     components: Arc<Components>,
 ) {
+    let sources = verifies_address.then(|| Arc::new(SourceAddressCheck::new()));
     let stop = components.replica.stop.clone();
     let service = Arc::new(Service { components });
     let grpc = PeerServer::from_arc(service.clone())
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    stdx::serve::listen("peer", listener, tls, stop, move |_: PeerInfo, request| {
-        let (service, grpc) = (service.clone(), grpc.clone());
+    stdx::serve::listen("peer", listener, tls, stop, move |peer: PeerInfo, request| {
+        let (service, grpc, sources) = (service.clone(), grpc.clone(), sources.clone());
         async move {
+            if let Some(sources) = sources
+                && let Err(status) = sources.check(&peer).await
+            {
+                return status.into_http();
+            }
             if bare::is_requested(&request) {
-                return service.upgrade(request).unwrap_or_else(Status::into_http);
+                return service.upgrade(request).await.unwrap_or_else(Status::into_http);
             }
             let Ok(response) = grpc.oneshot(request).await;
             response.map(|body| body.map_err(Into::into).boxed_unsync())
@@ -55,11 +67,18 @@ struct Service {
 }
 
 impl Service {
-    /// Rejects requests for other members and of removed ones. Returns the sender's id.
-    fn check<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+    /// Rejects requests for other members and of removed or wiped ones. Returns the sender's id.
+    async fn check(&self, headers: &MetadataMap) -> Result<u64, Status> {
         let identity = &self.components.identity;
-        let sender = check_headers(identity, request.metadata())?;
+        let sender = check_headers(identity, headers)?;
+        if identity.incarnations.predates_recovery(headers)
+            && self.components.replica.membership().get_node(&sender.id).is_none()
+        {
+            self.components.removed.check(sender.id).map_err(incarnation::left_behind)?;
+            return Err(Status::failed_precondition("a new cluster was forced without the sender"));
+        }
         self.components.removed.check(sender.id)?;
+        identity.incarnations.check(sender.id, headers).await?;
         if let Some(cluster) = sender.cluster
             && identity.learn_cluster(cluster)
         {
@@ -73,11 +92,30 @@ impl Service {
         Ok(sender.id)
     }
 
+    /// Reads the committed membership linearizably; `None` without a leader.
+    async fn confirmed_membership(&self) -> Option<Membership> {
+        let replica = &self.components.replica;
+        let reading = async {
+            let index = self.components.read_indexes.get().await.ok()?;
+            let mut applied = replica.watch_applied();
+            applied.wait_for(|last| last.is_some_and(|log| log.index >= index)).await.ok()?;
+            let raft = &replica.raft;
+            raft.with_raft_state(|state| state.membership_state.committed().membership().clone())
+                .await
+                .ok()
+        };
+        tokio::time::timeout(CONFIRMATION_TIMEOUT, reading).await.ok()?
+    }
+
     /// Accepts the upgrade of a connection to a [bare stream](bare), and serves that in a task of its own.
-    fn upgrade<B>(&self, mut request: http::Request<B>) -> Result<http::Response<Body>, Status> {
+    async fn upgrade<B>(
+        &self,
+        mut request: http::Request<B>,
+    ) -> Result<http::Response<Body>, Status> {
         let upgrade = hyper::upgrade::on(&mut request);
         let path = request.uri().path().to_owned();
-        let from = self.check(&Request::from_http(request))?;
+        let headers = MetadataMap::from_headers(request.into_parts().0.headers);
+        let from = self.check(&headers).await?;
         match path.as_str() {
             APPEND_PATH => self.serve_bare(upgrade, from, streams::append),
             FORWARD_PATH => self.serve_bare(upgrade, from, streams::forward),
@@ -154,7 +192,7 @@ impl pb::peer_server::Peer for Service {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let from = self.check(&request)?;
+        let from = self.check(request.metadata()).await?;
         Ok(Response::new(streams::append(&self.components, from, request.into_inner().boxed())))
     }
 
@@ -162,7 +200,7 @@ impl pb::peer_server::Peer for Service {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteResponse>, Status> {
-        self.check(&request)?;
+        self.check(request.metadata()).await?;
         let request = request.into_inner();
         // A survivor asks before a fast election, see `failure_detection`.
         let is_survivor_query = request.pre && request.transfer;
@@ -186,7 +224,7 @@ impl pb::peer_server::Peer for Service {
         &self,
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
-        self.check(&request)?;
+        self.check(request.metadata()).await?;
         let request = request.into_inner();
         let from = wire::to_vote(request.from).map_err(|error| invalid(&error))?;
         let last_log = wire::to_position(request.last_log).map_err(|error| invalid(&error))?;
@@ -203,7 +241,7 @@ impl pb::peer_server::Peer for Service {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
-        let from = self.check(&request)?;
+        let from = self.check(request.metadata()).await?;
         let mut chunks = request.into_inner();
         let Some(Part::Start(start)) = chunks.message().await?.and_then(|c| c.part) else {
             return Err(Status::invalid_argument("a snapshot without a beginning"));
@@ -228,7 +266,7 @@ impl pb::peer_server::Peer for Service {
         &self,
         request: Request<pb::SnapshotProgressRequest>,
     ) -> Result<Response<pb::SnapshotProgressResponse>, Status> {
-        self.check(&request)?;
+        self.check(request.metadata()).await?;
         let id = NonZeroU64::new(request.into_inner().id);
         let progress = self.components.snapshots.progress(id);
         let (files, offset) = (progress.files, progress.offset);
@@ -238,18 +276,30 @@ impl pb::peer_server::Peer for Service {
     /// Answers members that do not know their id yet, so their requests have no headers.
     async fn membership(
         &self,
-        _: Request<pb::MembershipRequest>,
+        request: Request<pb::MembershipRequest>,
     ) -> Result<Response<pb::MembershipResponse>, Status> {
-        let membership = Some(wire::membership(&self.components.replica.membership()));
-        let cluster = self.components.identity.cluster().unwrap_or(0);
-        Ok(Response::new(pb::MembershipResponse { cluster, membership }))
+        let is_linearizable = request.into_inner().linearizable;
+        let confirmed = if is_linearizable { self.confirmed_membership().await } else { None };
+        let freshness = if confirmed.is_some() { Freshness::Current } else { Freshness::Stale };
+        let membership = confirmed.unwrap_or_else(|| self.components.replica.membership());
+        let identity = &self.components.identity;
+        let record = identity.incarnations.record();
+        Ok(Response::new(pb::MembershipResponse {
+            cluster: identity.cluster().unwrap_or(0),
+            membership: Some(wire::membership(&membership)),
+            freshness: freshness.into(),
+            id: identity.id(),
+            incarnation: record.own,
+            recovery: record.recovery,
+            started: record.peers.into_keys().collect(),
+        }))
     }
 
     async fn forward(
         &self,
         request: Request<Streaming<pb::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
-        let from = self.check(&request)?;
+        let from = self.check(request.metadata()).await?;
         Ok(Response::new(streams::forward(&self.components, from, request.into_inner().boxed())))
     }
 }

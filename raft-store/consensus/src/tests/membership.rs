@@ -1,10 +1,11 @@
 //! Members that are added, promoted and removed.
 
-use openraft::async_runtime::watch::WatchReceiver;
+use futures::FutureExt;
+use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
 use stdx::wait::until;
 
 use super::cluster::{Cluster, wait_until};
-use crate::{Error, Handle, Initial, Member, Role};
+use crate::{Error, Handle, Initial, Member, Role, types::Membership};
 
 /// Promotes a learner once the leader knows that it has caught up.
 async fn promote(handle: &Handle, id: u64) {
@@ -151,4 +152,31 @@ async fn a_member_that_was_down_when_it_was_removed_stops_when_it_returns() {
     cluster.restart(removed).await;
     let ended = cluster.handle(removed).closed().await;
     assert!(matches!(ended, Err(Error::Removed)), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_completes_an_abandoned_change_of_voters() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    cluster.propose(leader, "before").await.unwrap();
+    let removed = cluster.id(cluster.others(leader)[0]);
+    let replica = &cluster.handle(leader).components.replica;
+    let change = ChangeMembers::RemoveVoters([removed].into());
+    // One poll submits the joint membership.
+    drop(replica.raft.change_membership(change, false).now_or_never());
+    wait_until("the member is removed", || replica.membership().get_node(&removed).is_none()).await;
+    assert_eq!(replica.membership().get_joint_config().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_ignores_removals_from_before_its_addition() {
+    let cluster = Cluster::start(1).await;
+    let removed = &cluster.handle(0).components.removed;
+    let own = cluster.id(0);
+    for ids in [&[1, 2][..], &[1], &[1, own], &[own]] {
+        let voters = vec![ids.iter().copied().collect()];
+        removed.follow(&Membership::new_with_defaults(voters, []));
+    }
+    assert!(removed.check(2).is_ok());
+    assert!(removed.check(1).is_err());
 }

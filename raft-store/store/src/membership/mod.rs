@@ -30,7 +30,6 @@ pub(crate) struct Membership {
     current: Arc<CurrentState>,
     consensus: consensus::Handle,
     read_barrier: Arc<ReadBarrier>,
-    cluster_token: String,
     max_learners: usize,
     /// Permit for one addition at a time, so that each counts the learners of those before it.
     adding: Semaphore,
@@ -51,7 +50,6 @@ impl Membership {
             current,
             consensus,
             read_barrier,
-            cluster_token: config.token.clone(),
             max_learners: config.max_learners,
             adding: Semaphore::new(1),
             is_strict: config.strict_reconfig_check,
@@ -98,7 +96,9 @@ impl Membership {
         if learner && learners() >= self.max_learners {
             return Err(Error::TooManyLearners);
         }
-        let id = consensus::member_id(&urls, &self.cluster_token);
+        // With the id of its predecessor, a member would take old memberships in the log for its own, and could elect
+        // itself (openraft's FAQ, `reuse-node-id`).
+        let id = stdx::simulated::random().max(1);
         let name = String::new();
         let member = consensus::Member { id, name, peer_urls: urls.clone(), learner };
         self.consensus.add_learner(member).await?;
@@ -148,6 +148,7 @@ pub(crate) async fn publish(
     current: Arc<CurrentState>,
     proposer: Arc<Proposer>,
 ) {
+    let mut failures = stdx::FailureLog::new("publication of member attributes");
     while current.load().members.read().get(&member_id) != Some(&attributes) {
         let member_attributes = Some(attributes.clone());
         let request = InternalRaftRequest {
@@ -161,11 +162,12 @@ pub(crate) async fn publish(
             Ok(_) => tracing::info!(name = attributes.name, "member attributes published"),
             Err(Error::Stopped) => return,
             Err(error) => {
-                tracing::debug!(%error, "member attributes not published yet");
+                failures.failed(error);
                 tokio::time::sleep(PUBLISH_RETRY_DELAY).await;
             }
         }
     }
+    failures.succeeded();
 }
 
 /// Accepts `http` and `https` URLs with a port, and `unix` and `unixs` URLs with a path.

@@ -16,6 +16,7 @@ mod membership;
 mod memory_budget;
 mod metrics;
 mod range_stream;
+mod replacement;
 mod replication;
 mod snapshots;
 mod watch;
