@@ -3,10 +3,12 @@
 
 mod faults;
 mod observation;
+mod operator;
+mod procedures;
 mod recovery;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     path::PathBuf,
 };
 
@@ -19,7 +21,7 @@ use crate::{
     evidence::{Evidence, Recorder},
     member::Member,
     net::{Net, port},
-    schedule::{INITIAL_MEMBERS, Schedule},
+    schedule::{Event, Schedule},
 };
 use faults::Undo;
 
@@ -46,8 +48,16 @@ pub(crate) struct Cluster {
     committed: BTreeMap<usize, u64>,
     /// Members that are being removed.
     leaving: BTreeSet<usize>,
-    /// Members that have stopped because they were removed.
-    removed: BTreeSet<usize>,
+    /// Members that must not be started: they were removed, or an operator has taken them down.
+    disabled: BTreeSet<usize>,
+    /// Members with another history than the cluster's. They have no clients and aren't observed.
+    excluded: BTreeSet<usize>,
+    /// Reasons why members have exited, until their next start.
+    exits: BTreeMap<usize, String>,
+    /// Faults that have yet to happen.
+    events: VecDeque<Event>,
+    /// End of the time with faults.
+    faults_end: u64,
 }
 
 impl Cluster {
@@ -75,12 +85,16 @@ impl Cluster {
             new_leaders: BTreeSet::new(),
             committed: BTreeMap::new(),
             leaving: BTreeSet::new(),
-            removed: BTreeSet::new(),
+            disabled: BTreeSet::new(),
+            excluded: BTreeSet::new(),
+            exits: BTreeMap::new(),
+            events: VecDeque::new(),
+            faults_end: 0,
         };
-        for at in 0..INITIAL_MEMBERS {
+        for at in 0..world.schedule.founders {
             world.prepare(at, Initial::New);
         }
-        for at in 0..INITIAL_MEMBERS {
+        for at in 0..world.schedule.founders {
             world.start(at);
         }
         world
@@ -88,12 +102,11 @@ impl Cluster {
 
     /// Runs the whole schedule. Returns the observations and the log of events.
     pub(crate) fn run(mut self) -> (Evidence, Vec<String>) {
-        let events = self.schedule.events.clone();
-        let mut events = events.into_iter().peekable();
-        while self.now < self.schedule.end {
-            while let Some(event) = events.next_if(|event| event.at <= self.now) {
-                self.inject(event.fault);
-            }
+        match self.schedule.procedure {
+            Some(procedure) => self.perform(procedure).unwrap_or_else(|what| self.fail(what)),
+            None => self.begin_faults(),
+        }
+        while self.now < self.faults_end {
             self.step();
         }
         self.heal_all();
@@ -102,8 +115,19 @@ impl Cluster {
         (self.recorder.take(), log)
     }
 
+    /// Starts the scheduled faults, whose times count from now.
+    fn begin_faults(&mut self) {
+        let events = self.schedule.events.iter();
+        self.events = events.map(|event| Event { at: self.now + event.at, ..*event }).collect();
+        self.faults_end = self.now + self.schedule.end;
+    }
+
     /// Advances the simulation by one millisecond.
     fn step(&mut self) {
+        while let Some(event) = self.events.front().copied().filter(|event| event.at <= self.now) {
+            self.events.pop_front();
+            self.inject(event.fault);
+        }
         self.now += 1;
         let now = self.now;
         self.recorder.with(|evidence| evidence.now = now);
@@ -126,16 +150,19 @@ impl Cluster {
         self.log.push(format!("{:>6} ms {what}", self.now));
     }
 
-    /// Prepares a member without starting it.
+    /// Prepares a member with an empty disk, in place of an earlier one, without starting it.
     fn prepare(&mut self, at: usize, state: Initial) {
-        let url = |at: usize| vec![format!("http://m{at}:{}", port(at))];
         let name = |at: usize| format!("m{at}");
         let disk = Disk::new(at, self.seed ^ (at as u64 + 1) << 40, self.recorder.clone());
         let listen = std::net::SocketAddr::from(([127, 0, 0, 1], port(at)));
-        let known = if state == Initial::New { INITIAL_MEMBERS } else { at + 1 };
+        let known = match state {
+            Initial::New => self.schedule.founders,
+            Initial::Existing => self.members.len().max(at + 1),
+        };
+        let dir = self.dir.path().join(format!("m{at}-{}", self.now));
         let config = store::Config {
-            peer_urls: url(at),
-            initial: (0..known).map(|at| (name(at), url(at))).collect(),
+            peer_urls: peer_urls(at),
+            initial: (0..known).map(|at| (name(at), peer_urls(at))).collect(),
             state,
             keep_entries: self.schedule.keep_entries,
             strict_reconfig_check: false,
@@ -145,12 +172,31 @@ impl Cluster {
                 network: Some(self.net.of(at)),
                 disk: Some(std::sync::Arc::new(disk.clone())),
             },
-            ..store::Config::new(&name(at), self.dir.path().join(name(at)), listen)
+            ..store::Config::new(&name(at), dir, listen)
         };
-        self.members.push(Member::new(config, disk, at, self.schedule.rates[at]));
+        let member = Member::new(config, disk, at, self.schedule.rates[at]);
+        match self.members.get_mut(at) {
+            Some(earlier) => *earlier = member,
+            None => self.members.push(member),
+        }
+        self.committed.remove(&at);
+        self.excluded.remove(&at);
+    }
+
+    /// Keeps a member out of the evidence until it is replaced.
+    fn exclude(&mut self, at: usize) {
+        self.excluded.insert(at);
+        self.members[at].disk.stop_recording();
+    }
+
+    fn kill(&mut self, at: usize) {
+        self.net.kill(at);
+        self.endpoints.set(at, None);
+        self.members[at].crash();
     }
 
     fn start(&mut self, at: usize) {
+        self.exits.remove(&at);
         self.members[at].start(&self.net, self.now);
     }
 
@@ -161,17 +207,17 @@ impl Cluster {
             let member = &self.members[at];
             if let Some(why) = member.ended() {
                 self.log_event(&format!("m{at} has ended: {why}"));
-                self.net.kill(at);
-                self.endpoints.set(at, None);
                 let lost = self.members[at].disk.is_failing();
-                self.members[at].crash();
+                self.kill(at);
                 if lost {
                     self.members[at].disk.lose_power();
                 }
                 if why.contains("permanently removed") {
-                    self.removed.insert(at);
+                    self.disabled.insert(at);
                 }
+                self.exits.insert(at, why);
             } else if self.endpoints.get(at).is_none()
+                && !self.excluded.contains(&at)
                 && let (Some(store), Some(runtime)) = (member.handle(), member.runtime())
             {
                 self.endpoints.set(at, Some(Endpoint { runtime, store }));
@@ -187,6 +233,10 @@ impl Drop for Cluster {
         }
         self.members.clear();
     }
+}
+
+fn peer_urls(at: usize) -> Vec<String> {
+    vec![format!("http://m{at}:{}", port(at))]
 }
 
 /// Returns a directory for this run: in memory if possible, because the states are in real

@@ -35,6 +35,7 @@ struct State {
     random: StdRng,
     extra_sync_time: Duration,
     fails: bool,
+    is_recorded: bool,
 }
 
 impl Disk {
@@ -47,8 +48,20 @@ impl Disk {
             random: StdRng::seed_from_u64(seed),
             extra_sync_time: Duration::ZERO,
             fails: false,
+            is_recorded: true,
         };
         Self { host, state: Arc::new(Mutex::new(state)), recorder }
+    }
+
+    /// Stops reporting log entries.
+    pub(crate) fn stop_recording(&self) {
+        self.state.lock().is_recorded = false;
+    }
+
+    /// Returns the term of the last log entry, and the index after it.
+    pub(crate) fn end(&self) -> (Option<u64>, u64) {
+        let (first, terms) = self.terms();
+        (terms.last().copied(), first + terms.len() as u64)
     }
 
     /// Delays syncs.
@@ -112,6 +125,7 @@ impl Disk {
             apply(&mut state.content, vec![write.clone()]);
             if let Write::Put(key, value) = write
                 && key.first() == Some(&b'l')
+                && state.is_recorded
             {
                 self.record(&state, value);
             }

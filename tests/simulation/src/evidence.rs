@@ -36,6 +36,8 @@ pub struct Evidence {
     pub leases: Vec<Lease>,
     /// Membership changes that were requested.
     pub changes: Vec<Change>,
+    /// Indexes of the memberships that `--force-new-cluster` was meant to write.
+    pub forced: Vec<u64>,
     pub final_states: Vec<FinalState>,
     /// Speed of the fastest clock of all members, as a multiple of true time.
     pub fastest_clock: f64,
@@ -226,6 +228,24 @@ impl Evidence {
             let batches = watch.segments.iter().rev().flat_map(|segment| segment.batches.last());
             batches.map(|batch| batch.upto).max().is_some_and(|upto| upto >= revision)
         })
+    }
+
+    /// Committed memberships with their indexes, in order.
+    pub(crate) fn memberships(&self) -> Vec<(u64, &Membership)> {
+        let is_committed = |entry: &Stored| {
+            let first = self.committed.iter().find(|one| one.index == entry.index);
+            // Founders begin with the same entry.
+            entry.index == 0 || first.is_some_and(|one| one.term == entry.term)
+        };
+        let memberships = self.stored.iter().filter_map(|entry| {
+            Some((entry.index, entry.config.as_ref().filter(|_| is_committed(entry))?))
+        });
+        memberships.collect::<BTreeMap<_, _>>().into_iter().collect()
+    }
+
+    /// Whether the last committed membership has two sets of voters.
+    pub(crate) fn is_joint(&self) -> bool {
+        self.memberships().last().is_some_and(|(_, last)| last.configs.len() > 1)
     }
 
     /// Committed entries by index, as first reported.

@@ -9,6 +9,24 @@ pub(crate) const INITIAL_MEMBERS: usize = 3;
 pub(crate) const MAX_MEMBERS: usize = 5;
 /// Virtual time before the first fault.
 const FIRST_FAULT_MS: u64 = 400;
+/// Every seed of so many has a [`Procedure`].
+const PROCEDURE_INTERVAL: u64 = 5;
+
+/// A fault of several steps, each of which waits for the one before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Procedure {
+    /// Two members in turn are replaced at their addresses.
+    Replace { first: usize },
+    /// A member starts on an empty disk, with its usual flags or as one that `joins`, and is then replaced. In an
+    /// `outage`, the only other member that runs lacks acknowledged writes.
+    Wipe { member: usize, joins: bool, outage: bool },
+    /// The leader loses power some milliseconds `after` the first entry of a change of voters.
+    CrashInChange { adds: bool, after: u64 },
+    /// One member continues alone and keeps the flag for it. The others return, and are then replaced.
+    ForceNewCluster { times: u32 },
+    /// All links are slow from the start, and nothing fails.
+    LongRoundTrip { millis: u64 },
+}
 
 /// Target of a fault, determined when the fault happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,7 +133,10 @@ impl fmt::Display for Event {
 /// Everything that is determined before a run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Schedule {
-    /// Faults in the order of their times.
+    /// Members that found the cluster; the others join it.
+    pub(crate) founders: usize,
+    pub(crate) procedure: Option<Procedure>,
+    /// Faults in the order of their times. With a procedure, these count from its last step.
     pub events: Vec<Event>,
     /// Speed of each member's clock, as a multiple of true time.
     pub rates: Vec<f64>,
@@ -145,13 +166,51 @@ impl Schedule {
             events.push(Event { at, fault: fault(&mut random, kind) });
             at += random.random_range(pause / 3..pause * 2);
         }
-        Self { events, rates, keep_entries, end: lasts }
+        let founders = INITIAL_MEMBERS;
+        let mut schedule =
+            Self { founders, procedure: None, events, rates, keep_entries, end: lasts };
+        if (seed + 1).is_multiple_of(PROCEDURE_INTERVAL) {
+            schedule.add_procedure(&mut random, seed / PROCEDURE_INTERVAL);
+        }
+        schedule
+    }
+
+    /// Gives most of the run to a procedure, which alone changes the membership.
+    fn add_procedure(&mut self, random: &mut StdRng, number: u64) {
+        self.founders = *pick(random, &[1, INITIAL_MEMBERS]);
+        let member = *pick(random, &[0, 0, 1, 2]);
+        self.end /= 4;
+        self.procedure = Some(match number % 5 {
+            0 => {
+                self.keep_entries = *pick(random, &[40, 10_000, 10_000]);
+                Procedure::Replace { first: member }
+            }
+            1 => Procedure::Wipe { member, joins: random.random(), outage: random.random() },
+            2 => {
+                Procedure::CrashInChange { adds: random.random(), after: random.random_range(0..8) }
+            }
+            3 => {
+                self.end = 0;
+                Procedure::ForceNewCluster { times: random.random_range(1..=2) }
+            }
+            _ => {
+                self.end = 0;
+                Procedure::LongRoundTrip { millis: *pick(random, &[60, 100, 150, 220, 300]) }
+            }
+        });
+        self.events.iter_mut().for_each(|event| event.at -= FIRST_FAULT_MS);
+        self.events.retain(|event| {
+            event.at < self.end && !matches!(event.fault, Fault::Add | Fault::Remove { .. })
+        });
     }
 }
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "clocks {:.3?}, {} entries kept", self.rates, self.keep_entries)?;
+        if let Some(procedure) = self.procedure {
+            writeln!(f, "{procedure:?}, {} founders", self.founders)?;
+        }
         self.events.iter().try_for_each(|event| writeln!(f, "{event}"))
     }
 }

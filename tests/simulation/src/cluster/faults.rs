@@ -54,9 +54,7 @@ impl Cluster {
     fn inject_into(&mut self, fault: Fault, at: usize) {
         match fault {
             Fault::Kill { down, .. } => {
-                self.net.kill(at);
-                self.endpoints.set(at, None);
-                self.members[at].crash();
+                self.kill(at);
                 self.undo_after(down, Undo::Start(at));
             }
             Fault::Restart { down, .. } => {
@@ -64,10 +62,7 @@ impl Cluster {
                 self.undo_after(down, Undo::Start(at));
             }
             Fault::PowerLoss { down, .. } => self.lose_power(at, down),
-            Fault::Isolate { lasts, .. } => {
-                let both = self.others(at).flat_map(|other| [(at, other), (other, at)]);
-                self.cut(both.collect(), lasts);
-            }
+            Fault::Isolate { lasts, .. } => self.isolate(at, lasts),
             Fault::OneWay { inbound, lasts, .. } => {
                 let one = |other| if inbound { (other, at) } else { (at, other) };
                 self.cut(self.others(at).map(one).collect(), lasts);
@@ -118,7 +113,12 @@ impl Cluster {
         (0..MAX_MEMBERS).filter(move |other| *other != at)
     }
 
-    fn lose_power(&mut self, at: usize, down: u64) {
+    pub(super) fn isolate(&mut self, at: usize, lasts: u64) {
+        let both = self.others(at).flat_map(|other| [(at, other), (other, at)]);
+        self.cut(both.collect(), lasts);
+    }
+
+    pub(super) fn lose_power(&mut self, at: usize, down: u64) {
         if !self.members[at].is_running() {
             return;
         }
@@ -147,7 +147,7 @@ impl Cluster {
     pub(super) fn undo(&mut self, undo: Undo) {
         match undo {
             Undo::Start(at) => {
-                if !self.members[at].is_running() && !self.removed.contains(&at) {
+                if !self.members[at].is_running() && !self.disabled.contains(&at) {
                     self.log_event(&format!("m{at} starts"));
                     self.start(at);
                 }
@@ -182,7 +182,7 @@ impl Cluster {
     fn transfer(&mut self, to: usize) {
         let (Some(leader), true) = (self.leader(), to < self.members.len()) else { return };
         let Some(Endpoint { runtime, store }) = self.endpoints.get(leader) else { return };
-        let id = self.id(to);
+        let Some(id) = self.id(to) else { return };
         runtime.spawn(async move { store.transfer_leader(id).await.is_ok() });
     }
 
@@ -212,12 +212,13 @@ impl Cluster {
         };
         self.prepare(at, Initial::Existing);
         let urls = self.members[at].config.peer_urls.clone();
-        let id = self.id(at);
         let recorder = self.recorder.clone();
-        recorder.with(|evidence| evidence.changes.push(Change { id, adds: true, done: None }));
         runtime.spawn(async move {
-            if Box::pin(store.member_add(urls, false)).await.is_ok() {
-                acknowledge(&recorder, id, true);
+            if let Ok(added) = Box::pin(store.member_add(urls, false)).await {
+                recorder.with(|evidence| {
+                    let done = Some(evidence.now);
+                    evidence.changes.push(Change { id: added.id, adds: true, done });
+                });
             }
         });
         // Perhaps before it is added.
@@ -232,24 +233,24 @@ impl Cluster {
         let Some(asked) = self.endpoints.next(at).and_then(|at| self.endpoints.get(at)) else {
             return;
         };
+        let Some(id) = self.id(at) else { return };
         self.leaving.insert(at);
-        let id = self.id(at);
         let recorder = self.recorder.clone();
         recorder.with(|evidence| evidence.changes.push(Change { id, adds: false, done: None }));
         let Endpoint { runtime, store } = asked;
         runtime.spawn(async move {
             if Box::pin(store.member_remove(id)).await.is_ok() {
-                acknowledge(&recorder, id, false);
+                acknowledge_removal(&recorder, id);
             }
         });
     }
 }
 
-fn acknowledge(recorder: &crate::evidence::Recorder, id: u64, adds: bool) {
+fn acknowledge_removal(recorder: &crate::evidence::Recorder, id: u64) {
     recorder.with(|evidence| {
         let now = evidence.now;
         let mut changes = evidence.changes.iter_mut();
-        if let Some(change) = changes.find(|change| (change.id, change.adds) == (id, adds)) {
+        if let Some(change) = changes.find(|change| change.id == id && !change.adds) {
             change.done = Some(now);
         }
     });

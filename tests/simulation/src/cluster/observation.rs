@@ -7,7 +7,7 @@ use store::{Role, Status};
 impl Cluster {
     pub(super) fn observe(&mut self) {
         for at in 0..self.members.len() {
-            if self.members[at].is_paused() {
+            if self.members[at].is_paused() || self.excluded.contains(&at) {
                 continue;
             }
             let Some(handle) = self.members[at].handle() else { continue };
@@ -61,14 +61,21 @@ impl Cluster {
     /// Returns the running member that leads the newest term.
     pub(super) fn leader(&self) -> Option<usize> {
         let statuses = self.members.iter().filter_map(|member| {
-            let status = member.handle()?.status();
+            let status = member.handle().filter(|_| !self.excluded.contains(&member.at))?.status();
             (status.role == Role::Leader).then_some((status.term, member.at))
         });
         statuses.max().map(|(_, at)| at)
     }
 
-    /// Returns a member's id.
-    pub(super) fn id(&self, at: usize) -> u64 {
-        self.members[at].config.id()
+    /// Returns a member's id: its own, or the one that the leader has for its address.
+    pub(super) fn id(&self, at: usize) -> Option<u64> {
+        self.members[at].handle().map(|handle| handle.id()).or_else(|| self.listed_id(at))
+    }
+
+    /// Returns the id that the leader has for a member's address.
+    pub(super) fn listed_id(&self, at: usize) -> Option<u64> {
+        let members = self.members[self.leader()?].handle()?.status().members;
+        let urls = &self.members[at].config.peer_urls;
+        members.iter().find(|member| member.peer_urls == *urls).map(|member| member.id)
     }
 }

@@ -11,6 +11,8 @@ use crate::{clients::Endpoint, evidence::FinalState};
 const RECOVERY_MS: u64 = 15_000;
 /// Virtual time for leases to expire and for watches to deliver the last events.
 const DRAIN_MS: u64 = 8_000;
+/// Virtual time to complete a change of voters.
+const CHANGE_MS: u64 = 1_000;
 
 impl Cluster {
     /// Waits for the recovery, and records what fails.
@@ -37,6 +39,9 @@ impl Cluster {
             let left = self.describe();
             self.fail(format!("leases did not expire or watches are incomplete: {left}"));
         }
+        if self.recorder.with(|evidence| evidence.is_joint()) {
+            self.advance(CHANGE_MS);
+        }
         self.clients.stop_watching();
         // Requests that were in progress when the clients stopped may be committed while members
         // are read. Then all members are read again, until they have the same revision or the time
@@ -50,28 +55,24 @@ impl Cluster {
         self.recorder.with(|evidence| evidence.final_states = final_states);
     }
 
-    fn fail(&mut self, what: String) {
+    pub(super) fn fail(&mut self, what: String) {
         self.log_event(&what);
         self.recorder.with(|evidence| evidence.liveness_failures.push(what));
     }
 
     /// Members that must be running: all that are not being removed.
-    fn expected_members(&self) -> Vec<usize> {
+    pub(super) fn expected_members(&self) -> Vec<usize> {
         let stays = |at: &usize| !self.leaving.contains(at);
         (0..self.members.len()).filter(stays).filter(|at| self.is_member(*at)).collect()
     }
 
     /// Whether a member belongs to the cluster, according to the leader.
     fn is_member(&self, at: usize) -> bool {
-        let Some(handle) = self.leader().and_then(|leader| self.members[leader].handle()) else {
-            return true;
-        };
-        let id = self.id(at);
-        handle.status().members.iter().any(|member| member.id == id)
+        self.leader().is_none() || self.listed_id(at).is_some()
     }
 
     /// Whether there is a leader, and all others follow it and have applied nearly all its entries.
-    fn has_recovered(&self) -> bool {
+    pub(super) fn has_recovered(&self) -> bool {
         let Some(leader) = self.leader().and_then(|at| self.members[at].handle()) else {
             return false;
         };
@@ -172,7 +173,7 @@ impl Cluster {
     }
 
     /// Describes all members, for error messages.
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let one = |member: &crate::member::Member| {
             let Some(handle) = member.handle() else { return format!("m{} is down", member.at) };
             let status = handle.status();

@@ -1,7 +1,7 @@
 //! Membership changes: majorities of consecutive memberships overlap, acknowledged changes last,
-//! removed members do not lead, and all members agree in the end.
+//! removed members do not lead, their ids do not return, and in the end all members agree on one set of voters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::peer::Membership;
 
@@ -11,10 +11,15 @@ type Voters = Vec<BTreeSet<u64>>;
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<String> {
     let mut violations = Vec::new();
-    let configs = configs(evidence);
+    let configs = evidence.memberships();
+    let mut removed_ids = BTreeSet::<u64>::new();
     for pair in configs.windows(2) {
         let (one, other) = (&pair[0], &pair[1]);
-        if !overlap(&voters(one.1), &voters(other.1)) {
+        let (before, after) = (ids(one.1), ids(other.1));
+        let reused = after.iter().filter(|id| removed_ids.remove(*id));
+        violations.extend(reused.map(|id| format!("id {id:x} is reused at {}", other.0)));
+        removed_ids.extend(before.difference(&after).copied());
+        if !overlap(&voters(one.1), &voters(other.1)) && !evidence.forced.contains(&other.0) {
             violations.push(format!("majorities do not overlap: {one:x?}, then {other:x?}"));
         }
     }
@@ -25,21 +30,15 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<String> {
             format!("{:x}, removed at {done} ms, leads term {}", removed.id, new_leader.term)
         }));
     }
+    if evidence.is_joint() {
+        violations.push("the last membership is joint".to_owned());
+    }
     violations.extend(ends(evidence));
     violations
 }
 
-fn configs(evidence: &Evidence) -> Vec<(u64, &Membership)> {
-    let committed_entries = evidence.committed_entries();
-    let mut configs: BTreeMap<u64, &Membership> = BTreeMap::new();
-    for stored in &evidence.stored {
-        let is_decided =
-            committed_entries.get(&stored.index).is_some_and(|one| one.term == stored.term);
-        if let Some(config) = stored.config.as_ref().filter(|_| is_decided) {
-            configs.insert(stored.index, config);
-        }
-    }
-    configs.into_iter().collect()
+fn ids(config: &Membership) -> BTreeSet<u64> {
+    config.members.iter().map(|member| member.id).collect()
 }
 
 fn voters(config: &Membership) -> Voters {
@@ -81,7 +80,8 @@ mod tests {
 
     fn config(sets: &[&[u64]]) -> Membership {
         let configs = sets.iter().map(|ids| Ids { ids: ids.to_vec() }).collect();
-        Membership { configs, members: Vec::new() }
+        let member = |id| proto::peer::Member { id, ..Default::default() };
+        Membership { configs, members: sets.concat().into_iter().map(member).collect() }
     }
 
     fn changed(configs: &[Membership]) -> Evidence {
@@ -108,6 +108,15 @@ mod tests {
         let joint = config(&[&[1, 2, 3], &[3, 4, 5]]);
         assert_eq!(check(&[config(&[&[1, 2, 3]]), joint, config(&[&[3, 4, 5]])]), 0);
         assert_eq!(check(&[config(&[&[1, 2, 3]]), config(&[&[1, 4, 5]])]), 1);
+    }
+
+    #[test]
+    fn a_reused_id_and_an_incomplete_change_are_violations() {
+        let (two, three) = (config(&[&[1, 2]]), config(&[&[1, 2, 3]]));
+        let reused = changed(&[three.clone(), two.clone(), three]);
+        assert_eq!(violations(&reused), ["id 3 is reused at 2"]);
+        let incomplete = changed(&[two, config(&[&[1, 2], &[1, 2, 3]])]);
+        assert_eq!(violations(&incomplete), ["the last membership is joint"]);
     }
 
     #[test]

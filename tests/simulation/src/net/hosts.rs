@@ -125,7 +125,8 @@ impl Inner {
     }
 
     pub(super) fn begin_connect(&mut self, attempt: ConnectAttempt) {
-        self.postpone_attempt(attempt, self.quality.delay.1.max(1));
+        // One round trip.
+        self.postpone_attempt(attempt, (2 * self.quality.delay.0).max(self.quality.delay.1));
     }
 
     fn postpone_attempt(&mut self, attempt: ConnectAttempt, by: u64) {
