@@ -1,13 +1,10 @@
 //! Sockets for DNS over UDP and TCP.
 
 use crate::Error;
-use crate::message::{self, InvalidRequest, Request, Response};
-use crate::metrics::ZoneLabels;
-use crate::zone::Plugins;
+use crate::message::{self, InvalidRequest, Request};
+use crate::zone::{self, Zone};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
-use hickory_proto::op::ResponseCode;
-use hickory_proto::rr::Name;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -25,13 +22,6 @@ const MAX_CONNECTIONS: usize = 1000;
 const TCP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed `accept`, which usually means that descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-
-/// A zone that is served at a port.
-pub(crate) struct Zone {
-    pub(crate) name: Name,
-    pub(crate) labels: ZoneLabels,
-    pub(crate) plugins: Arc<Plugins>,
-}
 
 /// Zones of one port, the most specific ones first. They are replaced when the Corefile changes;
 /// the sockets stay open.
@@ -146,17 +136,7 @@ async fn serve_connection(
 
 /// Resolves a query and encodes the response.
 fn resolve(zones: Zones, request: Request) -> futures::future::BoxFuture<'static, Vec<u8>> {
-    async move {
-        let (plugins, labels) = {
-            let zones = zones.load();
-            match zones.iter().find(|zone| zone.name.zone_of(&request.query.name)) {
-                Some(zone) => (zone.plugins.clone(), zone.labels),
-                None => return Response::empty("", ResponseCode::Refused).encode(&request),
-            }
-        };
-        plugins.serve(&request, &labels).await
-    }
-    .boxed()
+    async move { zone::serve(&zones.load_full(), &request).await }.boxed()
 }
 
 /// Converts an IPv4-mapped address, as reported by a socket for IPv4 and IPv6.

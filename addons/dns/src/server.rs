@@ -2,11 +2,11 @@
 
 use crate::corefile::{self, Block, CorefileError, Directive};
 use crate::kubernetes::watch::Watch;
-use crate::listen::{self, Zone, Zones};
+use crate::listen::{self, Zones};
 use crate::metrics::{self, ZoneLabels};
 use crate::plugins::loops::PendingQueries;
 use crate::plugins::{Endpoint, Settings, reload};
-use crate::zone::Plugins;
+use crate::zone::{Plugins, Zone};
 use crate::{Config, Error, names, web};
 use arc_swap::ArcSwap;
 use client::Informers;

@@ -24,6 +24,26 @@ use std::time::Instant;
 /// Maximum number of CNAME records that are followed.
 const MAX_CNAMES: usize = 8;
 
+/// A zone that is served at a port.
+pub(crate) struct Zone {
+    pub(crate) name: Name,
+    pub(crate) labels: ZoneLabels,
+    pub(crate) plugins: Arc<Plugins>,
+}
+
+/// The zone of a name; `zones` has the most specific ones first.
+fn find<'a>(zones: &'a [Zone], name: &Name) -> Option<&'a Zone> {
+    zones.iter().find(|zone| zone.name.zone_of(name))
+}
+
+/// Resolves a query with the zones of a port and encodes the response.
+pub(crate) async fn serve(zones: &[Zone], request: &Request) -> Vec<u8> {
+    match find(zones, &request.query.name) {
+        Some(zone) => zone.plugins.serve(zones, request, &zone.labels).await,
+        None => Response::empty("", ResponseCode::Refused).encode(request),
+    }
+}
+
 /// Plugins of a server block.
 pub(crate) struct Plugins {
     settings: Settings,
@@ -60,14 +80,14 @@ impl Plugins {
     }
 
     /// Resolves a query, encodes the response, and updates metrics and log.
-    pub(crate) async fn serve(&self, request: &Request, labels: &ZoneLabels) -> Vec<u8> {
+    async fn serve(&self, zones: &[Zone], request: &Request, labels: &ZoneLabels) -> Vec<u8> {
         let started = Instant::now();
         let query = &request.query;
         let mut response = match query.query_class {
             _ if self.settings.detect_loops && self.pending.contains(request.id, &query.name) => {
                 Response::empty("loop", ResponseCode::ServFail)
             }
-            DNSClass::IN => self.resolve(query, request, MAX_CNAMES).await,
+            DNSClass::IN => self.resolve(zones, query, request, MAX_CNAMES).await,
             _ => Response::empty("", ResponseCode::Refused),
         };
         if self.settings.loadbalance {
@@ -82,7 +102,13 @@ impl Plugins {
         bytes
     }
 
-    async fn resolve(&self, query: &Query, request: &Request, remaining_cnames: usize) -> Response {
+    async fn resolve(
+        &self,
+        zones: &[Zone],
+        query: &Query,
+        request: &Request,
+        remaining_cnames: usize,
+    ) -> Response {
         let renamed = rewrite::apply(&self.settings.rewrite, &query.name);
         let mut response = match &renamed {
             None => self.query_plugins(query, request).await,
@@ -95,7 +121,8 @@ impl Plugins {
         if let Some(target) =
             response.unresolved_cname(query.query_type).filter(|_| remaining_cnames > 0).cloned()
         {
-            let rest = self.resolve_cname(target, query, request, remaining_cnames - 1).await;
+            let rest =
+                self.resolve_cname(zones, target, query, request, remaining_cnames - 1).await;
             response.answers.extend(rest.answers);
             if rest.code != ResponseCode::NXDomain {
                 response.code = rest.code;
@@ -109,16 +136,18 @@ impl Plugins {
         response
     }
 
-    /// Resolves the target of a CNAME record, because stub resolvers do not do it.
+    /// Resolves the target of a CNAME record in its own zone, because stub resolvers do not do it.
     fn resolve_cname<'a>(
         &'a self,
+        zones: &'a [Zone],
         target: Name,
         query: &Query,
         request: &'a Request,
         remaining_cnames: usize,
     ) -> BoxFuture<'a, Response> {
+        let plugins = find(zones, &target).map_or(self, |zone| &zone.plugins);
         let query = Query::query(target, query.query_type);
-        async move { self.resolve(&query, request, remaining_cnames).await }.boxed()
+        async move { plugins.resolve(zones, &query, request, remaining_cnames).await }.boxed()
     }
 
     /// Returns the response of the first plugin that has one.
@@ -155,3 +184,6 @@ impl Plugins {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use stdx::FailureLog;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -28,6 +30,9 @@ const MAX_SERVERS: usize = 15;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a query, for all servers together.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Keeps `health_check 0s` from spinning on a closed port.
+const MIN_HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum size of a response over UDP.
 const MAX_UDP_BYTES: usize = 4096;
 
@@ -57,7 +62,7 @@ pub(crate) struct Settings {
     servers: Vec<SocketAddr>,
     max_concurrent: usize,
     max_fails: u32,
-    failure_pause: Duration,
+    health_check_interval: Duration,
     policy: Policy,
     protocol: Protocol,
 }
@@ -78,7 +83,7 @@ pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), Coref
         servers,
         max_concurrent: Semaphore::MAX_PERMITS,
         max_fails: 2,
-        failure_pause: Duration::from_millis(500),
+        health_check_interval: Duration::from_millis(500),
         policy: Policy::Random,
         protocol: Protocol::Same,
     };
@@ -96,7 +101,9 @@ impl Settings {
             "force_tcp" => self.protocol = Protocol::Tcp,
             "prefer_udp" if self.protocol != Protocol::Tcp => self.protocol = Protocol::Udp,
             "prefer_udp" => {}
-            "health_check" => self.failure_pause = option.duration(option.arg(0, "a duration")?)?,
+            "health_check" => {
+                self.health_check_interval = option.duration(option.arg(0, "a duration")?)?
+            }
             "max_concurrent" => {
                 let count = option.number::<usize>(option.arg(0, "a number")?)?;
                 self.max_concurrent = if count == 0 { Semaphore::MAX_PERMITS } else { count };
@@ -155,25 +162,65 @@ fn servers(directive: &Directive, text: &str) -> Result<Vec<SocketAddr>, Corefil
 /// An upstream resolver.
 struct Server {
     address: SocketAddr,
-    /// Number of consecutive failures.
-    fails: AtomicU32,
-    /// Time of the last failure.
-    failed: Mutex<Option<Instant>>,
+    health: Mutex<Health>,
+}
+
+struct Health {
+    /// Number of consecutive failures, of queries and health checks.
+    fails: u32,
+    /// Whether [`check_health`] runs.
+    is_checked: bool,
+    log: FailureLog,
+}
+
+impl Health {
+    fn record(&mut self, result: &io::Result<Message>) {
+        self.fails = if result.is_ok() { 0 } else { self.fails.saturating_add(1) };
+        self.log.record(result);
+    }
+}
+
+/// Queries a failed server until it responds, so that no client has to wait for it, or until the
+/// Corefile is replaced. As in CoreDNS, any response to `. NS` counts.
+async fn check_health(server: Weak<Server>, interval: Duration, is_tcp: bool) {
+    while let Some(server) = server.upgrade() {
+        let mut message = Message::query();
+        message.metadata.recursion_desired = true;
+        message.add_query(Query::query(Name::root(), RecordType::NS));
+        let result =
+            tokio::time::timeout(HEALTH_CHECK_TIMEOUT, exchange(server.address, &message, is_tcp))
+                .await;
+        let result = result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        {
+            let mut health = server.health.lock();
+            // A client's query may have succeeded meanwhile.
+            if health.fails > 0 {
+                health.record(&result);
+            }
+            if health.fails == 0 {
+                health.is_checked = false;
+                return;
+            }
+        }
+        tokio::time::sleep(interval.max(MIN_HEALTH_CHECK_INTERVAL)).await;
+    }
 }
 
 pub(crate) struct Forward {
     settings: Settings,
-    servers: Vec<Server>,
+    servers: Vec<Arc<Server>>,
     next: AtomicUsize,
     permits: Semaphore,
 }
 
 impl Forward {
     pub(crate) fn new(settings: Settings) -> Self {
-        let server = |address: &SocketAddr| Server {
-            address: *address,
-            fails: AtomicU32::new(0),
-            failed: Mutex::new(None),
+        let server = |&address: &SocketAddr| {
+            let log = FailureLog::new(format!("upstream resolver {address}"));
+            Arc::new(Server {
+                address,
+                health: Mutex::new(Health { fails: 0, is_checked: false, log }),
+            })
         };
         Self {
             servers: settings.servers.iter().map(server).collect(),
@@ -223,15 +270,13 @@ impl Forward {
                 tokio::time::timeout(left, exchange(server.address, &message, is_tcp)).await
             };
             let result = result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            self.record(server, &result);
             match result {
                 Ok(response) => {
-                    server.fails.store(0, Ordering::Relaxed);
                     metrics::forwarded(server.address, response.response_code, started.elapsed());
                     return Ok(read_response(response));
                 }
                 Err(error) => {
-                    server.fails.fetch_add(1, Ordering::Relaxed);
-                    *server.failed.lock() = Some(Instant::now());
                     failures.push(format!("{}: {error}", server.address));
                 }
             }
@@ -242,15 +287,26 @@ impl Forward {
         Err(failures.join("; "))
     }
 
+    /// Counts the result of a query; a failure starts health checks.
+    fn record(&self, server: &Arc<Server>, result: &io::Result<Message>) {
+        let Settings { max_fails, health_check_interval, protocol, .. } = self.settings;
+        let mut health = server.health.lock();
+        health.record(result);
+        if result.is_err() && max_fails > 0 && !std::mem::replace(&mut health.is_checked, true) {
+            let checking = check_health(
+                Arc::downgrade(server),
+                health_check_interval,
+                protocol == Protocol::Tcp,
+            );
+            stdx::task::spawn("dns-health-check", checking);
+        }
+    }
+
     /// Servers in the order of the policy. Failed ones are omitted, unless all have failed.
-    fn servers_by_policy(&self) -> Vec<&Server> {
-        let is_up = |server: &&Server| {
-            let max = self.settings.max_fails;
-            let has_failed_recently =
-                server.failed.lock().is_some_and(|at| at.elapsed() < self.settings.failure_pause);
-            max == 0 || server.fails.load(Ordering::Relaxed) < max || !has_failed_recently
-        };
-        let mut all: Vec<&Server> = self.servers.iter().filter(is_up).collect();
+    fn servers_by_policy(&self) -> Vec<&Arc<Server>> {
+        let max = self.settings.max_fails;
+        let is_up = |server: &&Arc<Server>| max == 0 || server.health.lock().fails < max;
+        let mut all: Vec<&Arc<Server>> = self.servers.iter().filter(is_up).collect();
         if all.is_empty() {
             all = self.servers.iter().collect();
         }
@@ -286,8 +342,12 @@ fn query(name: &Name, kind: RecordType, request: &Request) -> Message {
 /// Sends a query and waits for the response.
 async fn exchange(server: SocketAddr, query: &Message, is_tcp: bool) -> io::Result<Message> {
     let bytes = query.to_vec().map_err(io::Error::other)?;
-    let is_response =
-        |response: &Message| response.id == query.id && response.queries == query.queries;
+    let is_response = |response: &Message| {
+        // Some resolvers refuse a query without repeating it.
+        let is_refusal =
+            response.queries.is_empty() && response.response_code == ResponseCode::Refused;
+        response.id == query.id && (response.queries == query.queries || is_refusal)
+    };
     if is_tcp {
         let mut stream = TcpStream::connect(server).await?;
         let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;

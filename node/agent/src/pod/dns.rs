@@ -8,6 +8,8 @@ use std::net::IpAddr;
 const HOSTS_HEADER: &str = "# Kubernetes-managed hosts file";
 /// Limits of upstream's kubelet.
 const MAX_SEARCHES: usize = 32;
+const MAX_DOMAIN_BYTES: usize = 253;
+const MAX_SEARCH_LINE_BYTES: usize = 2048;
 const MAX_SERVERS: usize = 3;
 
 /// The hosts file of a Pod. One on the node's network begins with the node's file.
@@ -63,7 +65,12 @@ impl ResolvConf {
             let mut words = line.split_whitespace();
             match words.next() {
                 Some("nameserver") => parsed.servers.extend(words.next().map(str::to_owned)),
-                Some("search") => parsed.searches = words.map(str::to_owned).collect(),
+                Some("search") => {
+                    // systemd-resolved writes `search .`, which breaks lookups with musl (kubernetes#112135).
+                    let domains = words.map(|word| word.trim_end_matches('.'));
+                    parsed.searches =
+                        domains.filter(|domain| !domain.is_empty()).map(str::to_owned).collect();
+                }
                 Some("options") => parsed.options.extend(words.map(str::to_owned)),
                 _ => {}
             }
@@ -134,6 +141,10 @@ pub(crate) fn resolv_conf(
     }
     deduplicate(&mut config.servers, MAX_SERVERS);
     deduplicate(&mut config.searches, MAX_SEARCHES);
+    config.searches.retain(|domain| domain.len() <= MAX_DOMAIN_BYTES);
+    while config.searches.join(" ").len() > MAX_SEARCH_LINE_BYTES {
+        config.searches.pop();
+    }
     config
 }
 
@@ -174,6 +185,18 @@ mod tests {
         }});
         let expected = "search a.b\nnameserver 9.9.9.9\noptions ndots:2 edns0\n";
         assert_eq!(resolv(own), expected);
+    }
+
+    #[test]
+    fn search_domains_that_break_resolvers_are_dropped() {
+        let searches = |line: &str| {
+            let node = ResolvConf::parse(&format!("search {line}"));
+            resolv_conf(&pod(json!({"containers": []})), &[], "cluster.local", &node).searches
+        };
+        assert!(searches(".").is_empty());
+        assert_eq!(searches(&format!("lan. . lan {}", "x".repeat(254))), ["lan"]);
+        let long: Vec<String> = (0..20).map(|number| format!("{number:0200}")).collect();
+        assert_eq!(searches(&long.join(" ")), long[..10]);
     }
 
     #[test]
