@@ -2,9 +2,10 @@
 //! behind Services.
 //!
 //! A [`Backend`] names a server by URL or by Service. Masters need no route into the Pod network: a Pod is reached
-//! through the agent of its node, which pipes bytes into it ([`pipe`]). Connections are TLS with HTTP/1.1 and are kept
+//! through the agent of its node, which connects to its address ([`pipe`]). Connections are TLS with HTTP/1.1 and are kept
 //! for later requests ([`pool`]), because webhooks run at every write.
 
+pub(crate) mod http_proxy;
 pub(crate) mod pipe;
 pub(crate) mod pool;
 pub(crate) mod service;
@@ -142,7 +143,7 @@ impl Backend {
     /// Opens a connection and completes the TLS handshake.
     async fn connect(&self, server: &Server, tls: Arc<ClientConfig>) -> Result<Box<dyn Io>, Error> {
         let stream = match &self.place {
-            Place::Host { host, port } => tcp(host, *port).await?,
+            Place::Host { host, port } => tcp_or_tunnel(host, *port).await?,
             Place::Service { namespace, name, port } => {
                 service::connect(server, namespace, name, *port).await?
             }
@@ -165,10 +166,27 @@ pub(crate) async fn unverified(io: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
     Ok(Box::new(secured.map_err(|error| Error::Tls(format!("tls: {error}")))?))
 }
 
+fn host_and_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+/// Connects to the host of an HTTPS URL, through the environment's proxy if that applies.
+async fn tcp_or_tunnel(host: &str, port: u16) -> Result<Box<dyn Io>, Error> {
+    let (mut connector, address) = (http_proxy::Connector::from_env(), host_and_port(host, port));
+    let uri = format!("https://{address}").parse().ok();
+    let Some(uri) = uri.filter(|uri| connector.proxy(uri).is_some()) else {
+        return tcp(host, port).await;
+    };
+    match tokio::time::timeout(CONNECT_TIMEOUT, tower::Service::call(&mut connector, uri)).await {
+        Ok(Ok(stream)) => Ok(Box::new(stream.into_inner())),
+        Ok(Err(error)) => Err(Error::Connect { address, why: error.to_string() }),
+        Err(_) => Err(Error::Connect { address, why: "proxyconnect: i/o timeout".to_owned() }),
+    }
+}
+
 /// Opens a TCP connection.
 pub(crate) async fn tcp(host: &str, port: u16) -> Result<Box<dyn Io>, Error> {
-    let address =
-        || if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    let address = || host_and_port(host, port);
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await;
     let stream = match connected {
         Ok(Ok(stream)) => stream,
@@ -203,7 +221,9 @@ fn reason(error: &std::io::Error) -> String {
 pub(crate) async fn handshake(
     io: Box<dyn Io>,
 ) -> Result<hyper::client::conn::http1::SendRequest<stdx::serve::Body>, Error> {
-    let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(io)).await?;
+    let mut builder = hyper::client::conn::http1::Builder::new();
+    builder.max_headers(stdx::serve::MAX_HEADERS);
+    let (sender, connection) = builder.handshake(TokioIo::new(io)).await?;
     stdx::task::spawn("backend-connection", async move {
         if let Err(error) = connection.with_upgrades().await {
             tracing::debug!(%error, "connection to a backend ended early");

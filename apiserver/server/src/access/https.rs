@@ -4,18 +4,20 @@ use bytes::{Bytes, BytesMut};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
+use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_rustls::rustls::ClientConfig;
+
+use crate::backend::http_proxy::Connector;
 
 /// Largest accepted response body.
 const MAX_BODY_BYTES: usize = 3 << 20;
 
 /// Client with fixed TLS settings. Clones share connections.
 #[derive(Debug, Clone)]
-pub(crate) struct Https(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+pub(crate) struct Https(Client<HttpsConnector<Connector>, Full<Bytes>>);
 
 /// Reason why a server gave no response.
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +39,7 @@ impl Https {
             .with_tls_config(Arc::unwrap_or_clone(tls))
             .https_or_http()
             .enable_all_versions()
-            .build();
+            .wrap_connector(Connector::from_env());
         let client =
             Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
         Self(client)

@@ -170,11 +170,10 @@ impl Issuer {
         validation.validate_exp = false;
         validation.validate_aud = false;
         validation.required_spec_claims.clear();
-        let keys = self.keys.find(&header).await?;
-        let mut verified = keys
-            .iter()
-            .filter_map(|key| jsonwebtoken::decode::<Value>(token, key, &validation).ok());
-        let claims = verified.next().ok_or("failed to verify signature")?.claims;
+        let verified = self
+            .keys
+            .verify(&header, |key| jsonwebtoken::decode::<Value>(token, key, &validation).ok());
+        let claims = verified.await?.ok_or("failed to verify signature")?.claims;
         self.check_audience(&claims)?;
         check_times(&claims, jiff::Timestamp::now().as_second())?;
         Ok(claims)
