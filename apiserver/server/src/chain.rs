@@ -28,6 +28,7 @@ use crate::request_info::{RequestInfo, Subresource, Verb};
 use crate::respond;
 use crate::rest::{self, Call};
 use crate::server::Server;
+use crate::streaming::websocket::Handshake;
 
 /// Size above which a request runs beside the runtime's threads, because decoding its body takes long.
 const LARGE_BODY_BYTES: usize = 64 << 10;
@@ -106,7 +107,7 @@ pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Bo
         // hyper omits the body only in HTTP/1.
         let body = std::mem::replace(response.body_mut(), stdx::serve::empty());
         if let Some(length) = http_body::Body::size_hint(&body).exact() {
-            response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+            response.headers_mut().entry(header::CONTENT_LENGTH).or_insert(length.into());
         }
     }
     response
@@ -259,7 +260,7 @@ async fn admitted(
 /// Authorizes and dispatches a request.
 async fn authorized(
     server: Arc<Server>,
-    request: Authenticated,
+    mut request: Authenticated,
     info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
@@ -279,9 +280,15 @@ async fn authorized(
         body::drain(request.body).await;
         return Box::pin(endpoints::serve(server, request.parts, info)).await;
     }
-    match resource(server, request, info).await {
-        Ok(response) => response,
-        Err(status) => respond::failure(form, &status),
+    let handshake = match (info.verb == Verb::Watch).then(|| Handshake::take(&mut request.parts)) {
+        Some(Err(status)) => return respond::failure(form, &status),
+        Some(Ok(handshake)) => handshake.map(Box::new),
+        None => None,
+    };
+    match (resource(server, request, info).await, handshake) {
+        (Ok(response), Some(handshake)) => handshake.watch(response),
+        (Ok(response), None) => response,
+        (Err(status), _) => respond::failure(form, &status),
     }
 }
 
@@ -400,7 +407,9 @@ fn check_shape(
     kind: &crate::kind::Kind,
 ) -> Result<(), Status> {
     let resource = &kind.resource;
-    if info.verb == Verb::Other || *method == http::Method::HEAD {
+    let proxied = info.subresource == Subresource::Proxy;
+    let is_forwarded = proxied && matches!(*method, http::Method::HEAD | http::Method::OPTIONS);
+    if (info.verb == Verb::Other || *method == http::Method::HEAD) && !is_forwarded {
         return Err(rest::not_allowed());
     }
     if info.verb == Verb::Watch && *method != http::Method::GET {
@@ -423,7 +432,6 @@ fn check_shape(
             return Err(no_such_resource());
         }
         let verb = if info.verb == Verb::Watch { Verb::Get } else { info.verb };
-        let proxied = info.subresource == Subresource::Proxy;
         if !proxied && !subresource.verbs.contains(&verb.as_str()) {
             return Err(match kind.is_built_in() {
                 true => rest::not_allowed(),

@@ -1,15 +1,17 @@
 //! Streaming subresources: exec, attach, port-forward, logs and proxy requests are forwarded to the agent of the
 //! Pod's node.
 //!
-//! The agent speaks the clients' protocols (WebSocket channels, SPDY), so that this server copies bytes without
-//! decoding them. Proxy requests to Pods go through a tunnel that the agent opens, because masters have no route into
-//! the pod network.
+//! For exec, attach and port-forward the agent speaks the clients' protocols (WebSocket channels, SPDY), so that this
+//! server copies bytes without decoding them. Proxy requests to Pods go through a tunnel that the agent opens,
+//! because masters have no route into the pod network.
 
 mod admission;
 pub(crate) mod agents;
 pub(crate) mod forward;
+mod links;
 mod pods;
 mod proxy;
+pub(crate) mod websocket;
 
 use api::status::Status;
 use http::Response;

@@ -56,7 +56,7 @@ fn options(info: &RequestInfo, kind: &Kind) -> Option<Value> {
         }
         Subresource::Attach => streams("PodAttachOptions"),
         Subresource::PortForward => {
-            let ports: Vec<i32> = query.all("ports").filter_map(|port| port.parse().ok()).collect();
+            let ports = super::pods::forwarded_ports(info).unwrap_or_default();
             json!({"kind": "PodPortForwardOptions", "apiVersion": "v1", "ports": ports})
         }
         Subresource::Proxy => {

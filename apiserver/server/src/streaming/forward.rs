@@ -3,7 +3,7 @@
 use api::status::Status;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
@@ -19,8 +19,6 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     header::TRAILER,
     header::TRANSFER_ENCODING,
 ];
-/// Credentials, which are not forwarded.
-const CREDENTIALS: [&str; 2] = ["authorization", "cookie"];
 
 /// Maximum number of bytes read from an error response.
 const MAX_ERROR_BYTES: usize = 16 * 1024;
@@ -51,14 +49,13 @@ pub(crate) async fn pass(to: SendRequest<Body>, passed: Passed) -> Result<Respon
     *request.uri_mut() = target.parse().map_err(|error| failed(&error))?;
     *request.headers_mut() = without_hop_by_hop(&parts.headers);
     let headers = request.headers_mut();
-    for name in CREDENTIALS {
-        headers.remove(name);
-    }
+    remove_credentials(headers);
+    join_cookies(headers);
     headers.remove(header::HOST);
     headers.insert(header::HOST, host.parse().map_err(|error| failed(&error))?);
     if let Some(protocol) = &upgrade {
         headers.insert(header::UPGRADE, protocol.clone());
-        headers.insert(header::CONNECTION, http::HeaderValue::from_static("Upgrade"));
+        headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     }
     let mut response = to.send_request(request).await.map_err(|error| failed(&error))?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -102,6 +99,29 @@ where
     String::from_utf8_lossy(&text).into_owned()
 }
 
+/// Removes the user's token, with which the target could act as that user.
+fn remove_credentials(headers: &mut HeaderMap) {
+    headers.remove(header::AUTHORIZATION);
+    let protocols = super::websocket::protocols(headers).join(", ");
+    headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
+    if !protocols.is_empty()
+        && let Ok(protocols) = protocols.try_into()
+    {
+        headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocols);
+    }
+}
+
+/// HTTP/2 may have a header for each cookie; HTTP/1.1 has one for all (RFC 9113, 8.2.3).
+fn join_cookies(headers: &mut HeaderMap) {
+    let cookies: Vec<&[u8]> =
+        headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    if cookies.len() > 1
+        && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+    {
+        headers.insert(header::COOKIE, joined);
+    }
+}
+
 fn without_hop_by_hop(headers: &HeaderMap) -> HeaderMap {
     let mut kept = headers.clone();
     for name in HOP_BY_HOP {
@@ -117,6 +137,38 @@ mod tests {
     use http_body::Frame;
     use http_body_util::StreamBody;
     use std::convert::Infallible;
+
+    #[tokio::test]
+    async fn the_target_gets_cookies_but_no_token() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let (near, mut far) = tokio::io::duplex(1024);
+        let (parts, body) = Request::get("/")
+            .header("authorization", "Bearer secret")
+            .header("sec-websocket-protocol", "base64url.bearer.authorization.k8s.io.secret, chat")
+            .header("cookie", "a=1")
+            .header("cookie", "b=2")
+            .body(stdx::serve::empty())
+            .unwrap()
+            .into_parts();
+        let to = crate::backend::handshake(Box::new(near)).await.unwrap();
+        let target = async {
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(far.read_u8().await.unwrap().into());
+            }
+            far.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+            head
+        };
+        let (_, head) = tokio::join!(
+            pass(to, Passed { parts, body, target: "/".into(), host: "pod".into() }),
+            target
+        );
+        assert!(
+            head.contains("cookie: a=1; b=2\r\n") && head.contains("protocol: chat\r\n"),
+            "{head}"
+        );
+        assert!(!head.contains("secret"), "{head}");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn error_responses_of_agents_are_truncated() {

@@ -8,6 +8,7 @@ use stdx::serve::Body;
 
 use super::agents::Agents;
 use super::forward::{Passed, error_text, pass};
+use super::websocket::Handshake;
 use crate::chain::Authenticated;
 use crate::document;
 use crate::fields;
@@ -81,14 +82,25 @@ pub(super) async fn port_forward(
 ) -> Result<Response<Body>, Status> {
     let pod = pod(server, &info.namespace, &info.name).await?;
     may_create(server, &request.user, info).await?;
-    let query: Vec<(&str, &str)> = info.query.all("port").map(|port| ("port", port)).collect();
+    let ports: Vec<String> = forwarded_ports(info)?.iter().map(u16::to_string).collect();
+    let query: Vec<(&str, &str)> = ports.iter().map(|port| ("port", port.as_str())).collect();
     to_agent(server, request, &pod, "portForward", None, &query).await
+}
+
+/// Ports of a port-forward over WebSocket channels. SPDY clients name theirs later, in each stream.
+pub(super) fn forwarded_ports(info: &RequestInfo) -> Result<Vec<u16>, Status> {
+    let parse = |port: &str| {
+        port.parse().map_err(|error| {
+            Status::bad_request(&format!("unable to parse {port:?} as a port: {error}"))
+        })
+    };
+    info.query.all("ports").flat_map(|list| list.split(',')).map(parse).collect()
 }
 
 /// Serves logs.
 pub(super) async fn log(
     server: &Server,
-    request: Authenticated,
+    mut request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
     let pod = pod(server, &info.namespace, &info.name).await?;
@@ -104,7 +116,13 @@ pub(super) async fn log(
         *response.status_mut() = StatusCode::NO_CONTENT;
         return Ok(response);
     }
-    to_agent(server, request, &pod, "containerLogs", Some(&container), &query).await
+    let handshake = Handshake::take(&mut request.parts)?;
+    let response =
+        to_agent(server, request, &pod, "containerLogs", Some(&container), &query).await?;
+    match handshake {
+        Some(handshake) => handshake.log(response),
+        None => Ok(response),
+    }
 }
 
 /// Rejects invalid sizes and times.

@@ -120,7 +120,12 @@ impl PodSource for PodWorkers {
             let attempt = instance.config.attempt;
             path.unwrap_or_else(|| log_path(&self.ctx.config, &handle.id, name, attempt))
         };
+        // Without a pod network, addresses are made up.
+        let is_reachable = self.ctx.network.is_some() && runtime_pod.is_sandbox_ready();
+        let ips =
+            is_reachable.then(|| super::networking::existing_ips(&self.ctx, &handle.id, &pod));
         Some(ContainerTarget {
+            pod_ip: ips.and_then(|ips| ips.first().copied()),
             sandbox_id: runtime_pod.sandbox.as_ref().map(|sandbox| sandbox.id.clone()),
             container_id: latest.map(|latest| latest.id.clone()),
             name: name.to_owned(),

@@ -58,8 +58,13 @@ pub(super) fn serve(
             Kind::Attach => runtime.attach(&container_id, exec).await,
         };
         match protocol {
-            Protocol::WebSocket { base64, .. } => {
-                let mut channels = websocket::channels(websocket::open(upgraded).await, base64);
+            Protocol::WebSocket { subprotocol, base64 } => {
+                let mut channels = websocket::channels(
+                    websocket::open(upgraded).await,
+                    &exec,
+                    subprotocol,
+                    base64,
+                );
                 let exec = with_terminal_size(exec, &mut channels).await;
                 run(begin(exec).await, channels).await;
             }

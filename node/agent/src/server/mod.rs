@@ -7,6 +7,7 @@ mod blobs;
 mod channels;
 mod exec;
 mod logs;
+mod port_channels;
 mod port_forward;
 mod request;
 mod spdy;
@@ -18,6 +19,7 @@ use http::Response;
 use k8s_openapi::List;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::Runtime;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use stdx::Shutdown;
@@ -34,6 +36,8 @@ use crate::volume::local_provisioner::LocalProvisioner;
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerTarget {
     pub(crate) sandbox_id: Option<String>,
+    /// `None` while the Pod has no address that this node can reach.
+    pub(crate) pod_ip: Option<IpAddr>,
     /// `None` before the container was created.
     pub(crate) container_id: Option<String>,
     pub(crate) name: String,
@@ -128,9 +132,7 @@ impl Server {
                     ("exec", _) => exec::serve(exec::Kind::Exec, request, target, runtime),
                     ("attach", _) => exec::serve(exec::Kind::Attach, request, target, runtime),
                     ("portForward", _) => port_forward::serve(request, target, runtime),
-                    ("pipe", Some(port)) => {
-                        port_forward::pipe(request, target, port, runtime).await
-                    }
+                    ("pipe", Some(port)) => port_forward::pipe(request, target, port).await,
                     ("containerLogs", _) => {
                         let pod = logs::PodName { namespace: namespace.into(), name: pod.into() };
                         logs::serve(&request, target, pod, self.pods.clone())

@@ -5,19 +5,23 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header};
 use runtime::Runtime;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use stdx::serve::Body;
 use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 use super::request::{Request, plain};
 use super::spdy::{Connection, Stream};
 use super::upgrade::{self, Protocol};
-use super::{ContainerTarget, websocket};
+use super::{ContainerTarget, port_channels, websocket};
 
 /// `Upgrade` protocol of the API server's proxies: the bytes of one connection.
 pub(super) const PIPE: &str = "trireme-pipe";
 /// Response for a Pod that has not started yet.
 const NO_SANDBOX: &str = "the pod has no sandbox yet";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Upgrades the connection and forwards until the client closes it.
 pub(super) fn serve(
@@ -29,9 +33,13 @@ pub(super) fn serve(
     let Some(protocol) = upgrade::choose(&request.headers) else {
         return plain(400, "unable to upgrade: a WebSocket or SPDY/3.1 upgrade is needed");
     };
-    if matches!(protocol, Protocol::WebSocket { .. }) {
-        return plain(400, "port-forward over WebSocket needs SPDY/3.1+portforward.k8s.io");
-    }
+    let ports = match protocol {
+        Protocol::WebSocket { base64, .. } => match port_channels::ports(&request.query, base64) {
+            Ok(ports) => ports,
+            Err(text) => return plain(400, &text),
+        },
+        _ => Vec::new(),
+    };
     let (response, upgraded) = match upgrade::accept(request, &protocol) {
         Ok(accepted) => accepted,
         Err(response) => return response,
@@ -40,7 +48,11 @@ pub(super) fn serve(
         let Ok(upgraded) = upgraded.await else { return };
         let connection = match protocol {
             Protocol::Tunnel => Connection::new(websocket::tunnel(websocket::open(upgraded).await)),
-            _ => Connection::new(hyper_util::rt::TokioIo::new(upgraded)),
+            Protocol::WebSocket { base64, .. } => {
+                let socket = websocket::open(upgraded).await;
+                return port_channels::run(socket, &ports, base64, &sandbox_id, &*runtime).await;
+            }
+            Protocol::Spdy { .. } => Connection::new(hyper_util::rt::TokioIo::new(upgraded)),
         };
         accept_pairs(connection, &sandbox_id, runtime).await;
     });
@@ -100,18 +112,22 @@ async fn forward(mut data: Stream, error: Stream, sandbox: String, runtime: Arc<
     failed.finish().await;
 }
 
-/// Connects a proxy of the API server to a port of a Pod.
-pub(super) async fn pipe(
-    request: Request,
-    target: ContainerTarget,
-    port: u16,
-    runtime: Arc<dyn Runtime>,
-) -> Response<Body> {
-    let Some(sandbox_id) = target.sandbox_id else { return plain(404, NO_SANDBOX) };
-    let mut stream = match runtime.port_forward(&sandbox_id, port).await {
-        Ok(stream) => stream,
-        Err(error) => return plain(502, &stdx::chain(&error)),
+/// Connects the API server to a port of a Pod, from outside and at the Pod's address. A port on the
+/// Pod's loopback interface, such as one behind an authenticating sidecar, is for port-forward alone.
+pub(super) async fn pipe(request: Request, target: ContainerTarget, port: u16) -> Response<Body> {
+    let Some(ip) = target.pod_ip else { return plain(502, "the pod has no reachable address") };
+    let address = SocketAddr::new(ip, port);
+    let mut stream = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await
+    {
+        Ok(Ok(stream)) => stream,
+        Ok(Err(error)) => {
+            return plain(502, &format!("dial tcp {address}: connect: {}", error.kind()));
+        }
+        Err(_) => return plain(502, &format!("dial tcp {address}: i/o timeout")),
     };
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "TCP_NODELAY not set");
+    }
     let mut response = Response::new(stdx::serve::empty());
     *response.status_mut() = http::StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();

@@ -49,7 +49,9 @@ pub(super) fn choose(headers: &HeaderMap) -> Option<Protocol> {
     if offered.is_empty() {
         return Some(Protocol::WebSocket { subprotocol: None, base64: false });
     }
-    let (name, base64) = PROTOCOLS.into_iter().find(|(name, _)| offered.contains(name))?;
+    // As upstream: version 5 if it is offered at all, otherwise the client's order.
+    let known = |name: &&str| PROTOCOLS.into_iter().find(|(known, _)| known == name);
+    let (name, base64) = offered.iter().filter_map(known).min_by_key(|one| *one != PROTOCOLS[0])?;
     Some(Protocol::WebSocket { subprotocol: Some(name), base64 })
 }
 
@@ -114,7 +116,7 @@ mod tests {
             websocket("v5.channel.k8s.io", false)
         );
         assert_eq!(
-            choose(&offer("base64.channel.k8s.io")),
+            choose(&offer("base64.channel.k8s.io, v4.channel.k8s.io")),
             websocket("base64.channel.k8s.io", true)
         );
         assert_eq!(choose(&offer("SPDY/3.1+portforward.k8s.io")), Some(Protocol::Tunnel));

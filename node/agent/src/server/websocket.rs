@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use runtime::Size;
+use runtime::{Exec, Size};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
@@ -26,7 +26,7 @@ const RESIZE: u8 = 4;
 /// Version 5: the next byte is the number of a closed channel.
 const CLOSE: u8 = 255;
 
-/// Subprotocols of exec and attach by preference, and whether their messages are text in base64.
+/// Subprotocols of exec and attach, the newest first, and whether their messages are text in base64.
 pub(super) const PROTOCOLS: [(&str, bool); 5] = [
     ("v5.channel.k8s.io", false),
     ("v4.channel.k8s.io", false),
@@ -38,7 +38,7 @@ pub(super) const PROTOCOLS: [(&str, bool); 5] = [
 pub(super) const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 
 /// Time that a client has to close the connection after it has got the status.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const TUNNEL_BUFFER_BYTES: usize = 64 << 10;
 
 pub(super) type Socket = WebSocketStream<TokioIo<Upgraded>>;
@@ -48,12 +48,30 @@ pub(super) async fn open(upgraded: Upgraded) -> Socket {
 }
 
 /// Connects a socket with channels. The task ends with the session or with the connection.
-pub(super) fn channels(socket: Socket, base64: bool) -> Channels {
+pub(super) fn channels(
+    mut socket: Socket,
+    exec: &Exec,
+    subprotocol: Option<&str>,
+    base64: bool,
+) -> Channels {
     let (stdin_in, stdin) = mpsc::channel(QUEUE_LENGTH);
     let (resize_in, resize) = mpsc::channel(QUEUE_LENGTH);
     let (out, outgoing) = mpsc::channel(QUEUE_LENGTH);
-    let incoming = Incoming { stdin: Some(stdin_in), resize: resize_in, base64 };
-    stdx::task::spawn("websocket", run(socket, incoming, outgoing, base64));
+    let incoming = Incoming { stdin: Some(stdin_in), resize: resize_in };
+    // Only the names of version 4 and later begin with their version.
+    let format =
+        Format { base64, has_status: subprotocol.is_some_and(|name| name.starts_with('v')) };
+    let lowest = match (exec.stdout, exec.stderr) {
+        (true, _) => STDOUT,
+        (false, true) => STDERR,
+        (false, false) => ERROR,
+    };
+    stdx::task::spawn("websocket", async move {
+        // Clients of upstream take this empty message as the start of the session.
+        if socket.send(encode(lowest, &[], base64)).await.is_ok() {
+            run(socket, incoming, outgoing, format).await;
+        }
+    });
     Channels { stdin, resize, out }
 }
 
@@ -61,21 +79,9 @@ pub(super) fn channels(socket: Socket, base64: bool) -> Channels {
 struct Incoming {
     stdin: Option<mpsc::Sender<Bytes>>,
     resize: mpsc::Sender<Size>,
-    base64: bool,
 }
 
 impl Incoming {
-    async fn receive(&mut self, bytes: Bytes) {
-        let Some((&channel, _)) = bytes.split_first() else { return };
-        let rest = bytes.slice(1..);
-        if self.base64 {
-            // Text protocols send the channel as a digit.
-            let decoded = STANDARD.decode(&rest).unwrap_or_default();
-            return self.deliver(channel.wrapping_sub(b'0'), decoded.into()).await;
-        }
-        self.deliver(channel, rest).await;
-    }
-
     async fn deliver(&mut self, channel: u8, bytes: Bytes) {
         match channel {
             STDIN => {
@@ -102,30 +108,24 @@ async fn run(
     socket: Socket,
     mut incoming: Incoming,
     mut outgoing: mpsc::Receiver<(OutputChannel, Bytes)>,
-    base64: bool,
+    format: Format,
 ) {
     let (mut sink, mut source) = socket.split();
     let reading = async {
         while let Some(Ok(message)) = source.next().await {
-            match message {
-                Message::Binary(bytes) => incoming.receive(bytes).await,
-                Message::Text(text) => {
-                    incoming.receive(Bytes::copy_from_slice(text.as_bytes())).await
-                }
-                Message::Close(_) => return,
-                _ => {}
+            if let Some((channel, bytes)) = decode(message, format.base64) {
+                incoming.deliver(channel, bytes).await;
             }
         }
     };
     let writing = async {
         while let Some((channel, bytes)) = outgoing.recv().await {
-            let last = channel == OutputChannel::Error;
-            if sink.send(message(channel, &bytes, base64)).await.is_err() || last {
+            let Some(message) = format.message(channel, &bytes) else { break };
+            if sink.send(message).await.is_err() || channel == OutputChannel::Error {
                 break;
             }
         }
-        let close = CloseFrame { code: CloseCode::Normal, reason: "".into() };
-        let _ = sink.send(Message::Close(Some(close))).await;
+        let _ = sink.send(normal_close()).await;
     };
     let mut reading = std::pin::pin!(reading);
     tokio::select! {
@@ -135,14 +135,46 @@ async fn run(
     let _ = tokio::time::timeout(CLOSE_TIMEOUT, reading).await;
 }
 
-fn message(channel: OutputChannel, bytes: &[u8], base64: bool) -> Message {
-    let number = match channel {
-        OutputChannel::Stdout => STDOUT,
-        OutputChannel::Stderr => STDERR,
-        OutputChannel::Error => ERROR,
-    };
+/// Differences between the subprotocols.
+#[derive(Clone, Copy)]
+struct Format {
+    base64: bool,
+    /// The error channel carries a Status. Otherwise it has the text of a failure, and nothing on success.
+    has_status: bool,
+}
+
+impl Format {
+    fn message(self, channel: OutputChannel, bytes: &[u8]) -> Option<Message> {
+        Some(match channel {
+            OutputChannel::Stdout => encode(STDOUT, bytes, self.base64),
+            OutputChannel::Stderr => encode(STDERR, bytes, self.base64),
+            OutputChannel::Error if self.has_status => encode(ERROR, bytes, self.base64),
+            OutputChannel::Error => {
+                let status: serde_json::Value = serde_json::from_slice(bytes).ok()?;
+                encode(ERROR, status["message"].as_str()?.as_bytes(), self.base64)
+            }
+        })
+    }
+}
+
+pub(super) fn normal_close() -> Message {
+    Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))
+}
+
+/// Channel and content of a message; `None` for control messages and malformed ones.
+pub(super) fn decode(message: Message, base64: bool) -> Option<(u8, Bytes)> {
+    let bytes = (message.is_binary() || message.is_text()).then(|| message.into_data())?;
+    let (&channel, rest) = bytes.split_first()?;
+    Some(match base64 {
+        true => (channel.checked_sub(b'0')?, STANDARD.decode(rest).ok()?.into()),
+        false => (channel, bytes.slice(1..)),
+    })
+}
+
+/// A message on a channel. Text protocols count channels from the character `0`.
+pub(super) fn encode(number: u8, bytes: &[u8], base64: bool) -> Message {
     if base64 {
-        return Message::text(format!("{number}{}", STANDARD.encode(bytes)));
+        return Message::text(format!("{}{}", char::from(b'0' + number), STANDARD.encode(bytes)));
     }
     let mut all = Vec::with_capacity(bytes.len() + 1);
     all.push(number);
