@@ -95,6 +95,8 @@ pub(crate) async fn run(server: Arc<Server>) {
     stdx::task::spawn("apiserver-endpoints", following);
     stdx::task::spawn("apiserver-registration", keep_registered(server.clone()));
     let shutdown = server.shutdown.clone();
+    let mut failures =
+        stdx::FailureLog::new("update of the endpoints of service default/kubernetes");
     loop {
         let waited = tokio::time::timeout(RESYNC_INTERVAL, registered.changed.notified());
         if shutdown.guard(waited).await.is_none() {
@@ -104,16 +106,15 @@ pub(crate) async fn run(server: Arc<Server>) {
         if addresses.is_empty() {
             continue;
         }
-        match shutdown.guard(write_endpoints(&server, &addresses)).await {
-            None => return,
-            Some(Ok(())) => {}
-            Some(Err(error)) => {
-                tracing::debug!(%error, "endpoints of service default/kubernetes not updated");
-                if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
-                    return;
-                }
-                registered.changed.notify_one();
+        let Some(written) = shutdown.guard(write_endpoints(&server, &addresses)).await else {
+            return;
+        };
+        failures.record(&written);
+        if !written.unwrap_or(false) {
+            if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
+                return;
             }
+            registered.changed.notify_one();
         }
     }
 }
@@ -122,10 +123,11 @@ pub(crate) async fn run(server: Arc<Server>) {
 async fn keep_registered(server: Arc<Server>) {
     let shutdown = server.shutdown.clone();
     let lease = Mutex::new(None);
+    let mut failures = stdx::FailureLog::new("registration of this API server");
     while !shutdown.is_triggered() {
-        let lost = shutdown.guard(register(&server, &lease)).await;
+        let lost = shutdown.guard(register(&server, &lease, &mut failures)).await;
         let Some(error) = lost else { break };
-        tracing::debug!(%error, "registration of this API server lost");
+        failures.failed(error);
         if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
             break;
         }
@@ -138,7 +140,11 @@ async fn keep_registered(server: Arc<Server>) {
 }
 
 /// Writes this replica's key and renews its lease until that fails.
-async fn register(server: &Server, current: &Mutex<Option<i64>>) -> Error {
+async fn register(
+    server: &Server,
+    current: &Mutex<Option<i64>>,
+    failures: &mut stdx::FailureLog,
+) -> Error {
     let storage = &server.storage;
     let lease = match storage.lease(TTL).await {
         Ok(lease) => lease,
@@ -154,20 +160,23 @@ async fn register(server: &Server, current: &Mutex<Option<i64>>) -> Error {
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
         match storage.lease_keep_alive(lease).await {
-            Ok(()) | Err(Error::Unavailable(_) | Error::Timeout(_)) => {}
+            Ok(()) => failures.succeeded(),
+            Err(Error::Unavailable(text) | Error::Timeout(text)) => failures.failed(text),
             Err(error) => return error,
         }
     }
 }
 
-/// Writes Endpoints and EndpointSlice where they differ from the registered addresses.
-async fn write_endpoints(server: &Server, addresses: &[String]) -> Result<(), Error> {
+/// Writes Endpoints and EndpointSlice where they differ from the registered addresses; `false` after a conflict.
+async fn write_endpoints(server: &Server, addresses: &[String]) -> Result<bool, Error> {
     let port = json!({"name": "https", "port": server.address.port(), "protocol": "TCP"});
     let ips: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
     let subsets = json!([{"addresses": ips, "ports": [port]}]);
     let wanted = json!({"metadata": {"labels": {
         "endpointslice.kubernetes.io/skip-mirror": "true"}}, "subsets": subsets});
-    write_object(server, ("", "endpoints"), wanted).await?;
+    if !write_object(server, ("", "endpoints"), wanted).await? {
+        return Ok(false);
+    }
     let family = if addresses.iter().any(|ip| ip.contains(':')) { "IPv6" } else { "IPv4" };
     let endpoints: Vec<Value> = addresses
         .iter()
@@ -180,14 +189,14 @@ async fn write_endpoints(server: &Server, addresses: &[String]) -> Result<(), Er
     write_object(server, ("discovery.k8s.io", "endpointslices"), wanted).await
 }
 
-/// Creates or updates an object unless it is up to date.
+/// Creates or updates an object unless it is up to date; `false` if another replica has written it meanwhile.
 async fn write_object(
     server: &Server,
     (group, plural): (&str, &str),
     wanted: Value,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let kinds = server.kinds.load_full();
-    let Some(kind) = kinds.get(group, "v1", plural) else { return Ok(()) };
+    let Some(kind) = kinds.get(group, "v1", plural) else { return Ok(true) };
     let key = keys::object(&kind.folder, NAMESPACE, NAME);
     let item = server.storage.get_local(&key).await?.item;
     let old = item.as_ref().and_then(|item| document::decode(&item.value, item.revision).ok());
@@ -215,7 +224,7 @@ async fn write_object(
         fields::set(&mut new, "/metadata/generation", generation);
     }
     if old.as_ref() == Some(&new) {
-        return Ok(());
+        return Ok(true);
     }
     managers::record(&kind, &Subresource::None, old.as_ref(), &mut new, "kube-apiserver");
     let txn = Txn {
@@ -223,10 +232,5 @@ async fn write_object(
         puts: vec![(key, document::encode(&new), 0)],
         deletes: Vec::new(),
     };
-    match server.storage.txn(txn).await? {
-        Outcome::Committed(_) => Ok(()),
-        Outcome::Failed(_) => {
-            Err(Error::Unavailable("conflict with a write of another replica".to_owned()))
-        }
-    }
+    Ok(matches!(server.storage.txn(txn).await?, Outcome::Committed(_)))
 }

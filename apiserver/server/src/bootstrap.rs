@@ -35,14 +35,17 @@ const FLOW_CONTROL_MANAGERS: [&str; 2] = [
 /// Writes missing objects and retries until that succeeds.
 pub(crate) async fn run(server: Arc<Server>) {
     let shutdown = server.shutdown.clone();
+    let mut failures = stdx::FailureLog::new("creation of bootstrap objects");
     loop {
         match shutdown.guard(write_missing(&server)).await {
             None => return,
-            Some(Ok(written)) => {
+            Some(Ok(None)) => {}
+            Some(Ok(Some(written))) => {
+                failures.succeeded();
                 tracing::info!(written, "bootstrap objects are complete");
                 break;
             }
-            Some(Err(error)) => tracing::debug!(%error, "bootstrap objects not written, retrying"),
+            Some(Err(error)) => failures.failed(error),
         }
         if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
             return;
@@ -51,8 +54,8 @@ pub(crate) async fn run(server: Arc<Server>) {
     server.health.bootstrapped.store(true, Ordering::Release);
 }
 
-/// Writes missing objects once; returns their number.
-async fn write_missing(server: &Server) -> Result<usize, Error> {
+/// Writes missing objects once; returns their number, or `None` after a conflict with another replica.
+async fn write_missing(server: &Server) -> Result<Option<usize>, Error> {
     server.storage.barrier().await?;
     let mut missing = Vec::new();
     for (key, value) in objects(server) {
@@ -75,10 +78,10 @@ async fn write_missing(server: &Server) -> Result<usize, Error> {
             deletes: Vec::new(),
         };
         if let Outcome::Failed(_) = server.storage.txn(txn).await? {
-            return Err(Error::Unavailable("conflict with a write of another replica".to_owned()));
+            return Ok(None);
         }
     }
-    Ok(written)
+    Ok(Some(written))
 }
 
 /// Annotation of roles and bindings that are auto-reconciled.

@@ -82,8 +82,8 @@ pub(super) async fn publish(
         }
     }
     if fields::has(&new, "/data") && new != old {
-        tracing::info!(configmap = NAME, "authorities of aggregated API servers updated");
         client.request(method, &path, Some(&new)).await?;
+        tracing::info!(configmap = NAME, "authorities of aggregated API servers updated");
     }
     Ok(())
 }

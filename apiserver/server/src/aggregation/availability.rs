@@ -26,12 +26,19 @@ type Check = Result<Value, (&'static str, String)>;
 /// Checks all services until shutdown.
 pub(crate) async fn run(server: Arc<Server>) {
     let shutdown = server.shutdown.clone();
+    let mut failures = stdx::FailureLog::new("availability check of aggregated API servers");
     loop {
         let services = server.aggregation.all();
         let checks = services.iter().map(|service| settle(&server, service));
         let Some(results) = shutdown.guard(join_all(checks)).await else { return };
-        let interval =
-            if results.into_iter().all(|ok| ok) { CHECK_INTERVAL } else { RETRY_INTERVAL };
+        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        let interval = if errors.is_empty() {
+            failures.succeeded();
+            CHECK_INTERVAL
+        } else {
+            failures.failed(errors.join("; "));
+            RETRY_INTERVAL
+        };
         let wait = tokio::time::timeout(interval, server.aggregation.changed.notified());
         if shutdown.guard(wait).await.is_none() {
             return;
@@ -39,8 +46,8 @@ pub(crate) async fn run(server: Arc<Server>) {
     }
 }
 
-/// Checks a service and takes over its resources. Returns whether it is available.
-async fn settle(server: &Server, service: &Service) -> bool {
+/// Checks a service and takes over its resources. Fails if it is unavailable, or its condition is not written.
+async fn settle(server: &Server, service: &Service) -> Result<(), String> {
     let checked = check(server, service).await;
     remember(server, service, &checked);
     if checked.is_ok() {
@@ -49,9 +56,9 @@ async fn settle(server: &Server, service: &Service) -> bool {
     if *server.storage.leading().borrow()
         && let Err(error) = write(server, service, &checked).await
     {
-        tracing::debug!(%error, service = service.name, "availability not written");
+        return Err(format!("{}: condition not written: {error}", service.name));
     }
-    checked.is_ok()
+    checked.map(drop).map_err(|(_, message)| format!("{}: {message}", service.name))
 }
 
 fn remember(server: &Server, service: &Service, checked: &Check) {

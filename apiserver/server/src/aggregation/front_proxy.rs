@@ -61,6 +61,8 @@ pub(crate) async fn run(server: Arc<Server>) {
         follow::follow(server.storage.clone(), key, Deletion(deleted.clone()), shutdown.clone());
     stdx::task::spawn("authentication-trust", following);
     let mut issued: Option<(Instant, String)> = None;
+    let mut failures =
+        stdx::FailureLog::new("renewal and publication of the front-proxy certificate");
     loop {
         let round = async {
             let authority = match issued.take() {
@@ -71,13 +73,21 @@ pub(crate) async fn run(server: Arc<Server>) {
             let required = authentication_trust::required(&server.config, authority, COMMON_NAME)
                 .map_err(|error| error.to_string())?;
             let published = authentication_trust::publish(&client, &required).await;
-            published.map_err(|error| error.to_string())
+            match published {
+                Ok(()) => Ok(CHECK_INTERVAL),
+                // Usual at the start: the namespace is still missing, or another replica writes too.
+                Err(error) if matches!(error.code(), 404 | 409) => Ok(RETRY_INTERVAL),
+                Err(error) => Err(error.to_string()),
+            }
         };
         let wait = match shutdown.guard(round).await {
             None => return,
-            Some(Ok(())) => CHECK_INTERVAL,
+            Some(Ok(wait)) => {
+                failures.succeeded();
+                wait
+            }
             Some(Err(error)) => {
-                tracing::debug!(error, "front-proxy certificate not issued or not published");
+                failures.failed(error);
                 RETRY_INTERVAL
             }
         };

@@ -35,6 +35,7 @@ pub(crate) async fn run(server: Arc<Server>) {
     let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
     let shutdown = server.shutdown.clone();
     let mut settled = Settled::new();
+    let mut failures = stdx::FailureLog::new("reconciliation of CustomResourceDefinitions");
     loop {
         changes.mark_unchanged();
         let leads = *leading.borrow_and_update();
@@ -42,9 +43,12 @@ pub(crate) async fn run(server: Arc<Server>) {
             async { if leads { settle(&server, &client, &mut settled).await } else { Ok(false) } };
         let again = match shutdown.guard(round).await {
             None => return,
-            Some(Ok(again)) => again,
+            Some(Ok(again)) => {
+                failures.succeeded();
+                again
+            }
             Some(Err(error)) => {
-                tracing::warn!(error = error.message, "custom resource definitions not settled");
+                failures.failed(error.message);
                 true
             }
         };
@@ -74,7 +78,7 @@ async fn settle(
     settled.retain(|name, _| definitions.contains_key(name));
     let mut summaries: BTreeMap<&str, Arc<Value>> =
         definitions.iter().map(|(name, entry)| (name.as_str(), entry.summary.clone())).collect();
-    let mut again = false;
+    let (mut again, mut failure) = (false, None);
     for (name, entry) in &definitions {
         if settled.get(name) == Some(&entry.revision) {
             continue;
@@ -89,13 +93,17 @@ async fn settle(
             fields::set(&mut new, "/status", status);
             again |= !write(server, entry, name, Some(&mut new)).await?;
         } else if is_cleaned_up(&entry.summary) {
-            again |= clean_up(server, client, name, entry).await?;
+            // Objects that can't be deleted must not hold up other definitions.
+            match clean_up(server, client, name, entry).await {
+                Ok(is_pending) => again |= is_pending,
+                Err(status) => failure = Some(status),
+            }
         } else if has_condition(&entry.summary, "NamesAccepted") {
             settled.insert(name.clone(), entry.revision);
         }
     }
     register_services(client, &definitions).await?;
-    Ok(again)
+    failure.map_or(Ok(again), Err)
 }
 
 fn is_cleaned_up(definition: &Value) -> bool {
@@ -153,6 +161,7 @@ async fn clean_up(
         return Ok(!write(server, entry, name, Some(&mut new)).await?);
     }
     let version = entry.kinds().first().map_or("", |kind| kind.resource.version);
+    let mut failure = None;
     for item in &page.items {
         let Ok(object) = document::decode(&item.value, item.revision) else { continue };
         if fields::has(&object, "/metadata/deletionTimestamp") {
@@ -170,10 +179,10 @@ async fn clean_up(
         if let Err(error) = deleted
             && !error.is_not_found()
         {
-            tracing::warn!(%error, definition = name, object = own, "custom object not deleted");
+            failure = Some(Status::internal(&format!("{name} {own:?} not deleted: {error}")));
         }
     }
-    Ok(true)
+    failure.map_or(Ok(true), Err)
 }
 
 /// Keeps one APIService per served group-version of custom resources.

@@ -19,20 +19,26 @@ pub(super) async fn run(server: Arc<Server>, control: Arc<FlowControl>) {
     let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
     let mut leading = server.storage.leading();
     let shutdown = server.shutdown.clone();
+    let mut failures = stdx::FailureLog::new("update of the conditions of FlowSchemas");
     loop {
         let leads = *leading.borrow_and_update();
         let outdated = if leads { control.objects.lock().outdated() } else { Vec::new() };
         let written = async {
             let mut failed = false;
             for (name, condition) in outdated {
-                if let Err(error) = write(&client, &name, &condition).await {
-                    tracing::debug!(%error, flowschema = name, "condition not written");
-                    failed |= !error.is_not_found();
+                if let Err(error) = write(&client, &name, &condition).await
+                    && !error.is_not_found()
+                {
+                    failures.failed(format!("{name}: {error}"));
+                    failed = true;
                 }
             }
             failed
         };
         let Some(failed) = shutdown.guard(written).await else { return };
+        if !failed {
+            failures.succeeded();
+        }
         let wait = async {
             tokio::select! {
                 () = control.changed.notified() => {}

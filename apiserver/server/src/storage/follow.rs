@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use std::time::Duration;
-use stdx::Shutdown;
+use stdx::{FailureLog, Shutdown};
 use tokio::sync::{Notify, watch};
 
 use super::{Batch, Event, Item, Range, Shared, keys};
@@ -74,10 +74,12 @@ pub(crate) async fn follow(
     follower: impl Follower,
     shutdown: Shutdown,
 ) {
+    let mut failures = FailureLog::new(format!("watch of {}", String::from_utf8_lossy(&prefix)));
     while !shutdown.is_triggered() {
-        let round = shutdown.guard(list_and_watch(&storage, &prefix, &follower)).await;
-        if let Some(Err(error)) = round {
-            tracing::debug!(%error, "watch on the store failed, listing again");
+        let round =
+            shutdown.guard(list_and_watch(&storage, &prefix, &follower, &mut failures)).await;
+        if let Some(Err(error)) = round.filter(|_| !shutdown.is_triggered()) {
+            failures.failed(error);
             if shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await.is_none() {
                 return;
             }
@@ -90,6 +92,7 @@ async fn list_and_watch(
     storage: &Shared,
     prefix: &Bytes,
     to: &impl Follower,
+    failures: &mut FailureLog,
 ) -> Result<(), super::Error> {
     storage.barrier().await?;
     let end = keys::prefix_end(prefix);
@@ -99,6 +102,7 @@ async fn list_and_watch(
     to.reached(page.revision, true);
     advance(to, page.revision);
     let mut watch = storage.watch(prefix.clone(), end, page.revision + 1).await?;
+    failures.succeeded();
     // A question cancels the watch's read of history. The pause between questions grows until the read fits into it.
     let mut pause = Duration::ZERO;
     loop {

@@ -265,14 +265,18 @@ fn derived(seed: &[u8], info: &[u8]) -> Result<[u8; 32], String> {
 
 /// Polls the plugin while it is in use.
 async fn poll(kms: Weak<Kms>, name: String) {
+    let mut failures = stdx::FailureLog::new(format!("health check of KMS plugin {name}"));
     loop {
         let delay = {
             let Some(kms) = kms.upgrade() else { return };
             let _alone = kms.refreshing.lock().await;
             match kms.refresh().await {
-                Ok(()) => POLL_INTERVAL,
+                Ok(()) => {
+                    failures.succeeded();
+                    POLL_INTERVAL
+                }
                 Err(error) => {
-                    tracing::warn!(plugin = name, error, "KMS plugin is not healthy");
+                    failures.failed(error);
                     RETRY_INTERVAL
                 }
             }

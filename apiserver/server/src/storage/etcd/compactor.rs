@@ -28,10 +28,10 @@ pub(super) struct Round {
 /// Takes part in elections until shutdown.
 pub(super) async fn run(inner: Arc<Inner>, every: Duration, shutdown: Shutdown) {
     let mut round = Round::default();
+    let mut failures = stdx::FailureLog::new("compaction of the store");
     while shutdown.guard(tokio::time::sleep(every)).await.is_some() {
         match shutdown.guard(run_round(&inner, &mut round)).await {
-            Some(Ok(_)) => {}
-            Some(Err(error)) => tracing::debug!(%error, "store not compacted"),
+            Some(result) => failures.record(&result),
             None => return,
         }
     }

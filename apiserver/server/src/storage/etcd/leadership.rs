@@ -20,11 +20,13 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Stands for election until shutdown.
 pub(super) async fn run(storage: Etcd, shutdown: Shutdown) {
+    let mut failures = stdx::FailureLog::new("election of the leading API server");
     loop {
         match shutdown.guard(acquire(&storage)).await {
             None => return,
-            Some(Ok(None)) => {}
+            Some(Ok(None)) => failures.succeeded(),
             Some(Ok(Some(lease))) => {
+                failures.succeeded();
                 storage.0.leading.send_replace(true);
                 let lost = shutdown.guard(keep(&storage, lease)).await;
                 storage.0.leading.send_replace(false);
@@ -33,8 +35,9 @@ pub(super) async fn run(storage: Etcd, shutdown: Shutdown) {
                     let _ = timeout(INTERVAL, storage.lease_revoke(lease)).await;
                     return;
                 }
+                failures.failed("lease not renewed in time");
             }
-            Some(Err(error)) => tracing::debug!(%error, "no election of an API server"),
+            Some(Err(error)) => failures.failed(error),
         }
         if shutdown.guard(sleep(INTERVAL)).await.is_none() {
             return;
