@@ -19,12 +19,13 @@ mod tests;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use stdx::Shutdown;
+use stdx::{FailureLog, Shutdown};
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::Instant;
 use tonic::Status;
@@ -70,6 +71,8 @@ struct Inner {
     known: AtomicI64,
     leading: Sender<bool>,
     lease: SharedLease,
+    /// One log for all watches, which fail together.
+    watch_failures: Mutex<FailureLog>,
 }
 
 pub struct Etcd(Arc<Inner>);
@@ -176,6 +179,7 @@ impl Etcd {
             known: AtomicI64::new(0),
             leading: Sender::new(false),
             lease: SharedLease::default(),
+            watch_failures: Mutex::new(FailureLog::new("resumption of a watch on --etcd-servers")),
         });
         inner.barrier().await?;
         if !config.compaction.is_zero() {

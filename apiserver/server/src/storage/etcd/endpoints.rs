@@ -1,13 +1,17 @@
 //! Connections to the store's endpoints: selection, failover and classification of errors.
 
+use parking_lot::Mutex;
 use proto::etcdserverpb::{
-    kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
+    StatusRequest, kv_client::KvClient, lease_client::LeaseClient,
+    maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
 use std::error::Error as _;
 use std::future::Future;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Once;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
+use stdx::FailureLog;
 use tokio::time::Instant;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, ConnectError, Status};
@@ -35,6 +39,10 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 pub(super) struct Endpoints {
     channels: Vec<Channel>,
     current: AtomicUsize,
+    /// Endpoints that are known to [order progress responses](orders_progress). Others may be upgraded any time.
+    order_progress: Vec<AtomicBool>,
+    version_warning: Once,
+    failures: Mutex<FailureLog>,
 }
 
 /// Classification of an error.
@@ -91,7 +99,13 @@ impl Endpoints {
                 .initial_connection_window_size(CONNECTION_WINDOW);
             Ok(endpoint.connect_lazy())
         });
-        Ok(Self { channels: channels.collect::<Result<_, _>>()?, current: AtomicUsize::new(0) })
+        Ok(Self {
+            channels: channels.collect::<Result<_, _>>()?,
+            current: AtomicUsize::new(0),
+            order_progress: config.servers.iter().map(|_| AtomicBool::new(false)).collect(),
+            version_warning: Once::new(),
+            failures: Mutex::new(FailureLog::new("request to --etcd-servers")),
+        })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -124,6 +138,24 @@ impl Endpoints {
         WatchClient::new(self.channels[at].clone()).max_decoding_message_size(usize::MAX)
     }
 
+    /// Whether a watch may ask an endpoint for its progress; not if its version is unknown.
+    pub(super) async fn allows_progress_requests(&self, at: usize) -> bool {
+        if self.order_progress[at].load(Ordering::Relaxed) {
+            return true;
+        }
+        let mut client = MaintenanceClient::new(self.channels[at].clone());
+        let Ok(status) = client.status(StatusRequest {}).await else { return false };
+        let version = status.into_inner().version;
+        let allows = orders_progress(&version);
+        self.order_progress[at].store(allows, Ordering::Relaxed);
+        if !allows {
+            self.version_warning.call_once(|| {
+                tracing::warn!(version, "etcd before 3.4.31 and 3.5.13 gets no progress requests; idle watches expire sooner");
+            });
+        }
+        allows
+    }
+
     /// Sends an idempotent request to one endpoint after another until one responds.
     pub(super) async fn call<T, F>(&self, request: impl Fn(usize) -> F) -> Result<T, Error>
     where
@@ -134,7 +166,10 @@ impl Endpoints {
         loop {
             let at = self.current();
             let text = match timed(READ_TIMEOUT, request(at)).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    self.failures.lock().succeeded();
+                    return Ok(response);
+                }
                 Err(status) => match failure(&status) {
                     Failure::Refused(error) => return Err(error),
                     Failure::NotSent(text) | Failure::Unknown(text) => text,
@@ -146,10 +181,20 @@ impl Endpoints {
                 return Err(Error::Unavailable(text));
             }
             if attempts % self.len() == 0 {
+                self.failures.lock().failed(&text);
                 tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
+}
+
+/// Whether a version of etcd responds to a progress request only after all earlier events (etcd#15220, etcd#17507). The
+/// versions are those of upstream's `endpointSupportsRequestWatchProgress`.
+fn orders_progress(version: &str) -> bool {
+    let numbers = version.split(['.', '-', '+']).take(3).map_while(|part| part.parse().ok());
+    let numbers: Vec<u32> = numbers.collect();
+    let [major, minor, patch] = numbers[..] else { return false };
+    matches!((major, minor, patch), (3, 4, 31..) | (3, 5, 13..) | (3, 6.., _) | (4.., _, _))
 }
 
 /// Applies a timeout to a request.
@@ -201,6 +246,12 @@ fn is_connect(status: &Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn progress_is_trusted_from_the_releases_that_order_it() {
+        assert_eq!(["3.4.31", "3.5.13", "3.6.0-rc.1", "4.0.0"].map(orders_progress), [true; 4]);
+        assert_eq!(["3.3.40", "3.4.30", "3.5.12", ""].map(orders_progress), [false; 4]);
+    }
 
     #[test]
     fn errors_are_classified_by_whether_the_request_was_executed() {

@@ -347,3 +347,26 @@ async fn invalid_endpoints_are_reported_with_their_flag() {
     let odd = Config::new(vec!["ftp://127.0.0.1:1".to_owned()]);
     assert!(start(odd).await.contains("neither http nor https"));
 }
+
+/// The old etcd is a mock: a member of the store behind a proxy that changes its version.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_etcd_is_not_asked_for_progress() {
+    let backend = Backend::store().await;
+    let (present, proxy) = (backend.direct().await, backend.proxy(0).await);
+    proxy.set(Mode::OldVersion);
+    let old = backend.storage(&[proxy.address]).await;
+    let open = async |storage: &Etcd| {
+        let bounds = ("/registry/q/".into(), "/registry/q0".into());
+        let every = Duration::from_millis(5);
+        super::watch::Cursor::open(storage.0.clone(), bounds, 0, every).await.unwrap()
+    };
+    let (mut silent, mut asking) = (open(&old).await, open(&present).await);
+    let (first, ()) = tokio::join!(silent.next(), async {
+        for at in 0..5 {
+            write(&present, put(&format!("/registry/x/{at}"), "", 0)).await;
+            asking.next().await;
+        }
+        write(&present, put("/registry/q/a", "a", 0)).await;
+    });
+    assert!(matches!(&first, Some(Batch::Events { events, .. }) if events.len() == 1), "{first:?}");
+}

@@ -35,6 +35,7 @@ pub(super) struct Cursor {
 /// Watch stream on one endpoint.
 struct Stream {
     at: usize,
+    allows_progress_requests: bool,
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
 }
@@ -72,6 +73,7 @@ impl Cursor {
         let call = |at: usize| {
             let (mut client, create) = (endpoints.watch(at), create.clone());
             async move {
+                let allows_progress_requests = endpoints.allows_progress_requests(at).await;
                 let (requests, queue) = mpsc::channel(REQUEST_QUEUE);
                 let create = request(pb::watch_request::RequestUnion::CreateRequest(create));
                 let gone = |_| Status::internal("the request queue of a watch is closed");
@@ -83,7 +85,9 @@ impl Cursor {
                 let ended = || Status::unavailable("the watch ended before it was created");
                 let created = responses.message().await?.ok_or_else(ended)?;
                 match created.created && !created.canceled || created.compact_revision > 0 {
-                    true => Ok((Stream { at, requests, responses }, created)),
+                    true => {
+                        Ok((Stream { at, allows_progress_requests, requests, responses }, created))
+                    }
                     false => Err(Status::failed_precondition(created.cancel_reason)),
                 }
             }
@@ -155,10 +159,10 @@ impl Watch for Cursor {
         loop {
             let Some(stream) = &mut self.stream else {
                 match self.reopen().await {
-                    Ok(()) => {}
+                    Ok(()) => self.inner.watch_failures.lock().succeeded(),
                     Err(Error::Compacted) => return Some(Batch::Compacted),
                     Err(error) => {
-                        tracing::debug!(%error, "watch not resumed, retrying");
+                        self.inner.watch_failures.lock().failed(error);
                         tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
@@ -167,7 +171,8 @@ impl Watch for Cursor {
             let response = tokio::select! {
                 biased;
                 response = stream.responses.message() => response,
-                () = tokio::time::sleep_until(self.next_progress_request) => {
+                () = tokio::time::sleep_until(self.next_progress_request),
+                    if stream.allows_progress_requests => {
                     self.next_progress_request = Instant::now() + self.every;
                     let ask = pb::watch_request::RequestUnion::ProgressRequest(
                         pb::WatchProgressRequest {},

@@ -143,6 +143,8 @@ impl Backend {
 pub(super) enum Mode {
     /// Everything.
     Open,
+    /// Everything, with an etcd release before 3.5.13 in place of the version of `store`.
+    OldVersion,
     /// Requests but no responses.
     RequestsOnly,
     /// Nothing; connections are closed.
@@ -190,7 +192,12 @@ async fn pass(from: TcpStream, to: SocketAddr, mode: watch::Receiver<Mode>) {
                 if count == 0 {
                     return std::io::Result::Ok(());
                 }
-                if *mode.borrow() == Mode::Open {
+                let mode = *mode.borrow();
+                let version = memchr::memmem::find(&chunk[..count], store::VERSION.as_bytes());
+                if let Some(at) = version.filter(|_| mode == Mode::OldVersion) {
+                    chunk[at..at + 5].copy_from_slice(b"3.5.0");
+                }
+                if matches!(mode, Mode::Open | Mode::OldVersion) {
                     back.write_all(&chunk[..count]).await?;
                 }
             }
