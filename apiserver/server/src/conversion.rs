@@ -59,6 +59,14 @@ pub(crate) async fn to_version(kind: &Kind, items: &mut [(Bytes, i64)]) -> Resul
     Ok(())
 }
 
+/// Converts objects to a version of their kind.
+pub(crate) async fn objects_to(kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status> {
+    match &kind.converter {
+        Some(converter) => converter.convert(kind, objects).await,
+        None => Ok(objects),
+    }
+}
+
 /// Converts one object to a version of its kind.
 pub(crate) async fn object_to(kind: &Kind, object: Value) -> Result<Value, Status> {
     let Some(converter) = &kind.converter else { return Ok(object) };

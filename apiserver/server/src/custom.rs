@@ -27,7 +27,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use stdx::Shutdown;
 
-use crate::storage::Compare;
+use crate::storage::{self, Compare};
 
 pub(crate) use self::controller::CLEANUP_FINALIZER;
 pub(crate) use self::registry::Registry;
@@ -55,7 +55,7 @@ pub(crate) struct CustomKind {
     source: (Bytes, i64),
     /// The definition is being deleted: its objects can be read and deleted, not created.
     pub terminating: bool,
-    /// Triggered when the version is no longer served: watches end then.
+    /// Triggered when the version is no longer served, or the definition's spec changes: watches end then.
     pub served: Shutdown,
 }
 
@@ -68,6 +68,14 @@ impl CustomKind {
     /// Type of the objects.
     pub(crate) fn ty(&self) -> Ty<'_> {
         self.definition.ty(&self.version().name).expect("a version has a type")
+    }
+
+    /// Checks the [guard](Self::guard) for a write that has ended without a transaction.
+    pub(crate) async fn confirm(&self, storage: &storage::Shared) -> Result<(), Status> {
+        match storage.get_latest(&self.source.0).await?.item {
+            Some(latest) if latest.revision != self.source.1 => Err(definition_changed()),
+            _ => Ok(()),
+        }
     }
 
     /// Condition for writes: the definition has not changed since it was compiled.

@@ -114,7 +114,7 @@ fn wish(text: &str) -> Option<Wish<'_>> {
 /// Representations that a resource supports.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Offer {
-    /// Protobuf, for built-in kinds.
+    /// Whole objects as protobuf, for built-in kinds. Metadata has that encoding for all kinds.
     pub protobuf: bool,
     /// YAML, except for watches.
     pub yaml: bool,
@@ -139,9 +139,13 @@ impl Offer {
                 continue;
             }
             let Some(shape) = self.shape(&wish) else { continue };
-            for encoding in self.encodings() {
-                let table_in_protobuf = encoding == Encoding::Protobuf && shape == Shape::Table;
-                if wish.allows(encoding.media_type()) && !table_in_protobuf {
+            let protobuf = match shape {
+                Shape::Full => self.protobuf,
+                Shape::Table => false,
+                Shape::Partial | Shape::PartialList => true,
+            };
+            for encoding in (Self { protobuf, ..self }).encodings() {
+                if wish.allows(encoding.media_type()) {
                     let is_beta = shape != Shape::Full && wish.param("v") == "v1beta1";
                     let pretty = is_pretty(&wish, headers, pretty);
                     return Ok(Form { encoding, shape, is_beta, pretty });

@@ -1,6 +1,7 @@
 //! Request verbs, one file each, for all kinds. A verb turns a [`Call`], which is an authorized request, into an
 //! [`Answer`].
 
+mod attempts;
 pub(crate) mod before;
 pub(crate) mod call;
 pub(crate) mod commit;
@@ -26,7 +27,9 @@ pub(crate) mod write_options;
 
 use api::status::Status;
 use http::Response;
+use std::time::Duration;
 use stdx::serve::Body;
+use tokio::time::Instant;
 
 pub(crate) use self::call::{Answer, Call, List, Payload};
 use crate::audit;
@@ -38,6 +41,9 @@ use crate::respond;
 
 /// Retries of a write whose definition changes while it runs.
 const DEFINITION_RETRIES: usize = 4;
+/// Time after which a 503 has no `Retry-After`: the store has then waited for a leader, and client-go would repeat that
+/// wait ten times without a word.
+const MAX_REPEATED_WAIT: Duration = Duration::from_secs(2);
 
 /// Representations that a kind supports.
 pub(crate) fn offer(kind: &Kind, info: &RequestInfo) -> Offer {
@@ -59,40 +65,51 @@ pub(crate) async fn serve(call: &Call) -> Response<Body> {
         call.warn(warning);
         audit::annotate("k8s.io/deprecated", "true");
     }
+    let (started, warnings) = (Instant::now(), call.warnings.lock().len());
     let mut answer = answer(call).await;
     for _ in 0..DEFINITION_RETRIES {
         if !answer.as_ref().is_err_and(custom::is_outdated) {
             break;
         }
-        let Some(again) = with_present_definition(call).await else { break };
+        let Some(again) = with_present_definition(call).await else {
+            answer = Err(call.not_found());
+            break;
+        };
+        call.warnings.lock().truncate(warnings);
         answer = Box::pin(self::answer(&again)).await;
         again.warnings.lock().drain(..).for_each(|warning| call.warn(warning));
     }
-    respond::answer(call, answer.map_err(|status| settled(call, status)))
+    respond::answer(call, answer.map_err(|status| settled(call, status, started.elapsed())))
 }
 
 /// Runs the verb, and once more if its result is due to outdated objects of this replica.
 async fn answer(call: &Call) -> Result<Answer, Status> {
     let warnings = call.warnings.lock().len();
     let answer = attempt(call).await;
-    let is_outdated = || Box::pin(call.footprint.is_outdated(&call.server.storage));
-    let repeats = match &answer {
-        _ if call.footprint.has_written()
-            || matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch) =>
-        {
-            false
-        }
-        Ok(_) => is_outdated().await?,
-        // Forbidden, Conflict and Invalid.
-        Err(status) => {
-            matches!(status.code, 403 | 409 | 422) && is_outdated().await.unwrap_or(false)
-        }
-    };
-    if !repeats {
+    // After a 503 the store would not confirm anything either.
+    let is_final = |status: &Status| status.code == 503 || custom::is_outdated(status);
+    if !call.footprint.is_repeatable()
+        || matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch)
+        || answer.as_ref().is_err_and(is_final)
+    {
         return answer;
     }
-    call.warnings.lock().truncate(warnings);
-    Box::pin(attempt(call)).await
+    match Box::pin(is_outdated(call)).await {
+        Ok(true) => {
+            call.warnings.lock().truncate(warnings);
+            Box::pin(attempt(call)).await
+        }
+        Err(status) if answer.is_ok() || custom::is_outdated(&status) => Err(status),
+        _ => answer,
+    }
+}
+
+/// Whether a write without a transaction has read outdated objects; an error if its definition is outdated.
+async fn is_outdated(call: &Call) -> Result<bool, Status> {
+    if let Some(custom) = &call.kind.custom {
+        custom.confirm(&call.server.storage).await?;
+    }
+    Ok(call.footprint.is_outdated(&call.server.storage).await?)
 }
 
 async fn attempt(call: &Call) -> Result<Answer, Status> {
@@ -111,12 +128,13 @@ async fn with_present_definition(call: &Call) -> Option<Call> {
     Some(call.derived(kind, info.clone()))
 }
 
-/// Turns a 503, which invites a retry, into a 500 when the request has already written something.
-fn settled(call: &Call, status: Status) -> Status {
-    if status.code == 503 && call.footprint.has_written() {
-        return Status::new(500, "", &status.message);
+/// Keeps a 503 from inviting a retry when the request has already written something, or has waited long.
+fn settled(call: &Call, status: Status, waited: Duration) -> Status {
+    match status.code {
+        503 if call.footprint.has_written() => Status::new(500, "", &status.message),
+        503 if waited >= MAX_REPEATED_WAIT => Status::new(503, &status.reason, &status.message),
+        _ => status,
     }
-    status
 }
 
 async fn verb(call: &Call) -> Result<Answer, Status> {

@@ -71,6 +71,23 @@ impl Version {
         Ok(Decoded::new(value, warnings))
     }
 
+    /// Decodes the result of a server-side apply. As upstream, it isn't pruned before validation, which therefore
+    /// rejects nulls of fields that aren't nullable.
+    pub fn decode_applied(&self, mut value: Value) -> Result<Decoded, Error> {
+        if let Some(metadata) = value.get_mut("metadata") {
+            *metadata = embedded::metadata(metadata.take(), Malformed::Refuse)?.0;
+        }
+        let coerced = embedded::coerce(&mut value, &self.schema, &Path::ROOT, Malformed::Refuse);
+        coerced.map_err(|error| Error::Mismatch(error.to_string()))?;
+        canonical_numbers(&mut value);
+        Ok(Decoded::new(value, Vec::new()))
+    }
+
+    /// Whether `status` as a whole has a default.
+    pub fn has_default_status(&self) -> bool {
+        self.schema.property("status").is_some_and(|status| status.default.is_some())
+    }
+
     /// Applies the schema's defaults.
     pub fn set_defaults(&self, object: &mut Value) -> Result<(), Status> {
         defaulting::fill(object, &self.schema).map_err(|defaulting::TooLarge| {

@@ -6,6 +6,7 @@ use quick_cache::sync::Cache;
 use serde_json::Value;
 use std::sync::Arc;
 
+use super::resource_quota::turns::Turns;
 use crate::document;
 use crate::rest::Call;
 use crate::storage::{Item, Range, keys};
@@ -48,13 +49,20 @@ pub(crate) struct LookupCache {
     results: Cache<LookupKey, Arc<[Found]>>,
     /// Key prefixes of the stable resources.
     prefixes: [Bytes; STABLE.len()],
+    /// Order in which writes read and update quotas.
+    pub(super) quota_turns: Turns,
 }
 
 impl Default for LookupCache {
     fn default() -> Self {
         let prefixes =
             STABLE.map(|(group, plural)| keys::prefix(&keys::folder(group, plural), None));
-        Self { objects: Cache::new(CACHED_OBJECTS), results: Cache::new(CACHED_OBJECTS), prefixes }
+        Self {
+            objects: Cache::new(CACHED_OBJECTS),
+            results: Cache::new(CACHED_OBJECTS),
+            prefixes,
+            quota_turns: Turns::default(),
+        }
     }
 }
 
@@ -148,12 +156,17 @@ pub(super) async fn all_stored(
 ) -> Result<Arc<[Found]>, Status> {
     let cache = &call.server.lookups;
     let cacheable = lookup_key(call, (group, plural), namespace, None);
-    if let Some(found) = cacheable.as_ref().and_then(|key| cache.results.get(key)) {
-        return Ok(found);
+    let found = if let Some(found) = cacheable.as_ref().and_then(|key| cache.results.get(key)) {
+        found
+    } else {
+        let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
+        let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
+        cache.decode_result(cacheable, &call.server.storage.range(range).await?.items)?
+    };
+    if STABLE.contains(&(group, plural)) {
+        found.iter().for_each(|one| call.footprint.record(&one.key, one.revision));
     }
-    let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
-    let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
-    cache.decode_result(cacheable, &call.server.storage.range(range).await?.items)
+    Ok(found)
 }
 
 /// Checks that a name can be that of an object, in the words of upstream's client.

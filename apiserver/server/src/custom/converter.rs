@@ -6,6 +6,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Request, header};
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -99,15 +100,24 @@ impl CustomConverter {
 #[async_trait]
 impl Converter for CustomConverter {
     fn is_current(&self, kind: &Kind, stored: &[u8], revision: i64) -> bool {
+        // A create drops the status after defaulting; as upstream, reads add its default.
+        let has_default =
+            kind.custom.as_ref().is_some_and(|own| own.version().has_default_status());
         revision > self.since
             && document::is_in_version(stored, kind.resource.kind, &kind.resource.api_version())
+            && (!has_default || has_status(stored))
     }
 
     async fn convert(&self, kind: &Kind, mut objects: Vec<Value>) -> Result<Vec<Value>, Status> {
         for object in &mut objects {
             let (_, version) = api::facts::split_api_version(fields::text(object, "/apiVersion"));
-            if let Some(version) = self.definition.version(version) {
-                version.restore(object);
+            let revision =
+                fields::text(object, "/metadata/resourceVersion").parse::<i64>().unwrap_or(0);
+            match self.definition.version(version) {
+                Some(version) => version.restore(object),
+                // Another replica has compiled a later definition, which has that version.
+                None if self.since < revision => return Err(super::definition_changed()),
+                None => {}
             }
         }
         // Conversion prunes, but sets no defaults of the requested version.
@@ -139,6 +149,14 @@ impl Converter for CustomConverter {
         storage.set_defaults(&mut stored)?;
         Ok(Some(stored))
     }
+}
+
+fn has_status(stored: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Object {
+        status: Option<IgnoredAny>,
+    }
+    serde_json::from_slice::<Object>(stored).is_ok_and(|object| object.status.is_some())
 }
 
 impl Webhook {

@@ -169,11 +169,9 @@ impl State {
         } else {
             Vec::new()
         };
-        for old in known.iter().flat_map(|entry| &entry.kinds) {
-            // A version that stays keeps its watches, whatever became of its schema.
-            if !kinds.iter().any(|new| new.gvk() == old.gvk()) {
-                old.custom.iter().for_each(|custom| custom.served.trigger());
-            }
+        // A watch converts by the spec that it began with, and would drop fields. As upstream, its client resumes it.
+        if known_spec.is_none() || kinds.is_empty() {
+            known.iter().for_each(Entry::end);
         }
         let summary = Arc::new(without_schemas(object));
         let entry = Entry { stored: value.clone(), summary, revision, since, kinds };
@@ -188,8 +186,8 @@ impl State {
         (source, since): ((Bytes, i64), i64),
         known: Option<&Entry>,
     ) -> Vec<Arc<Kind>> {
-        let same = known.filter(|known| known.since == since);
-        let same = same.and_then(|known| known.kinds.first()?.custom.clone());
+        let known = known.filter(|known| known.since == since);
+        let same = known.and_then(|known| known.kinds.first()?.custom.clone());
         let definition = match &same {
             Some(custom) => custom.definition.clone(),
             None => Arc::new(Definition::compile(&mut self.pool, object)),

@@ -34,13 +34,10 @@ impl Strategy for CustomResource {
         }
     }
 
-    /// A write to the status changes nothing else, and removes no status.
+    /// A write to the status changes nothing else.
     fn prepare_update(&self, ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
         if *ctx.subresource != Subresource::Status {
             return;
-        }
-        if object.get("status").is_none() {
-            fields::copy(object, old, "/status");
         }
         let kept = ["/metadata/managedFields", "/metadata/resourceVersion"];
         let kept = kept.map(|path| (path, object.pointer(path).cloned()));

@@ -18,8 +18,8 @@ const CACHE_BYTES: u64 = 64 << 20;
 /// Memory of an entry besides its message.
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
 
-/// Type of the list, and revision, length and checksum of the stored object: a revision may have several objects.
-type Key = (TypeId, i64, usize, u32);
+/// Type of the list, and key and revision of the stored object.
+type Key = (TypeId, Bytes, i64);
 
 /// Objects as items of lists. Most objects of a list haven't changed since the previous one.
 pub(crate) struct MessageCache(Cache<Key, Bytes, MessageBytes>);
@@ -28,8 +28,8 @@ pub(crate) struct MessageCache(Cache<Key, Bytes, MessageBytes>);
 struct MessageBytes;
 
 impl Weighter<Key, Bytes> for MessageBytes {
-    fn weight(&self, _: &Key, message: &Bytes) -> u64 {
-        message.len() as u64 + ENTRY_OVERHEAD_BYTES
+    fn weight(&self, (_, key, _): &Key, message: &Bytes) -> u64 {
+        (key.len() + message.len()) as u64 + ENTRY_OVERHEAD_BYTES
     }
 }
 
@@ -70,15 +70,19 @@ pub(super) fn list(call: &Call, ty: Ty<'_>, list: &List) -> Result<ListBody, Sta
     let head = message.take();
     let mut json = BytesMut::new();
     let mut items = Vec::with_capacity(list.items.len());
-    for (stored, revision) in &list.items {
-        let key = (ty.id(), *revision, stored.len(), crc32c::crc32c(stored));
-        let encode = || {
-            json.clear();
-            document::append_item(&mut json, stored, *revision);
-            message.push(&json).map(|()| Bytes::from(message.take()))
-        };
-        let item = cache.get_or_insert_with(&key, encode);
-        items.push(item.map_err(|error| Status::internal(&error.to_string()))?);
+    debug_assert_eq!(list.keys.len(), list.items.len());
+    for (key, (stored, revision)) in list.keys.iter().zip(&list.items) {
+        if let Some(item) = cache.get(&(ty.id(), key.clone(), *revision)) {
+            items.push(item);
+            continue;
+        }
+        json.clear();
+        document::append_item(&mut json, stored, *revision);
+        message.push(&json).map_err(|error| Status::internal(&error.to_string()))?;
+        let item = Bytes::from(message.take());
+        // A copy: the key may share its memory with the object.
+        cache.insert((ty.id(), Bytes::copy_from_slice(key), *revision), item.clone());
+        items.push(item);
     }
     let length = head.len() + items.iter().map(Bytes::len).sum::<usize>();
     let (api_version, kind) = (call.kind.gvk().api_version(), super::list_kind(&call.kind));

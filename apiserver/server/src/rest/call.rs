@@ -60,6 +60,8 @@ pub(crate) enum Payload {
 pub(crate) struct List {
     /// Stored bytes with revisions.
     pub items: Vec<(Bytes, i64)>,
+    /// Storage keys, one for each item.
+    pub keys: Vec<Bytes>,
     /// `metadata.resourceVersion`
     pub revision: i64,
     /// `metadata.continue`

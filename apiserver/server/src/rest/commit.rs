@@ -1,15 +1,16 @@
-//! The store transaction of a write: the object, additions of its kind, and the writer's fence.
+//! The store transaction of a write: the object, additions of its kind, the usage of quotas, and the writer's fence.
 
 use api::status::Status;
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::Call;
+use crate::admission::{self, Review};
 use crate::conversion;
 use crate::custom::{self, CustomKind};
 use crate::document;
 use crate::fence;
-use crate::storage::{Compare, Outcome, Txn};
+use crate::storage::{Compare, Item, Outcome, Txn};
 use crate::strategy::{Change, Ctx};
 
 /// Outcome of a write.
@@ -33,88 +34,126 @@ pub(crate) struct Write<'a> {
     pub new: Option<&'a mut Value>,
     /// Managed fields of the new object, if they are [apart](crate::managers) from it.
     pub entries: Option<&'a str>,
-    /// Stored object; `None` creates it.
-    pub old: Option<&'a Value>,
-    /// Expected revision; 0 if the object does not exist.
-    pub revision: i64,
-    /// Store lease of the stored object; 0 without one.
-    pub lease: i64,
-    /// Further parts of the transaction.
-    pub with: Option<Txn>,
+    /// Stored object, as it is expected in the store and decoded; `None` creates it.
+    pub old: Option<(&'a Item, &'a Value)>,
+    pub with: With<'a>,
 }
 
+/// Further parts of a transaction.
+pub(crate) enum With<'a> {
+    Nothing,
+    /// The usage of the quotas that apply to the new object.
+    Quotas(&'a Review<'a>),
+    Txn(Txn),
+}
+
+/// Commits a write, unless it is a dry run or the store has these bytes already.
 pub(crate) async fn commit(
     call: &Call,
     ctx: &Ctx<'_>,
     write: Write<'_>,
 ) -> Result<Committed, Status> {
-    let Write { key, mut new, entries, old, revision, lease, with } = write;
-    let mut txn = Txn::default();
-    txn.compares.push(Compare::Revision(key.clone(), revision));
-    let guards = ctx.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard);
-    let fenced = fence::compare(&call.headers)?;
-    let fences = usize::from(fenced.is_some());
-    txn.compares.extend(fenced);
-    let guard = guards.map(|guard| {
-        txn.compares.push(guard);
-        txn.compares.len() - 1
-    });
-    if let Some(with) = with {
-        txn.compares.extend(with.compares);
-        txn.puts.extend(with.puts);
-        txn.deletes.extend(with.deletes);
-    }
+    let Write { key, mut new, entries, old, with } = write;
+    let (storage, (item, old)) = (&call.server.storage, old.unzip());
+    let revision = item.map_or(0, |item| item.revision);
+    let (mut txn, review) = match with {
+        With::Nothing => (Txn::default(), None),
+        With::Quotas(review) => (Txn::default(), Some(review)),
+        With::Txn(txn) => (txn, None),
+    };
+    let conditions = Conditions {
+        object: Compare::Revision(key.clone(), revision),
+        fence: fence::compare(&call.headers)?,
+        definition: ctx.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard),
+    };
+    // First, because the history of the first written key resolves a lost response.
+    txn.compares.insert(0, conditions.object.clone());
+    txn.compares.extend(conditions.fence.iter().chain(&conditions.definition).cloned());
     let change = Change { new: new.as_deref_mut(), old, txn: &mut txn };
     ctx.kind.strategy.effects(ctx, change).await?;
-    let value = match new.as_deref_mut() {
-        Some(object) => Some(encode(ctx, object, entries).await?),
+    let mut value = None;
+    if let Some(object) = new.as_deref_mut() {
+        let bytes = encode(ctx, object, entries).await?;
+        if item.is_some_and(|item| item.value == bytes) && !storage.is_stale(&key).await? {
+            return Ok(Committed::Stored { revision, value: None });
+        }
+        txn.puts.push((key.clone(), bytes.clone(), store_lease(call, ctx, item).await?));
+        value = Some(bytes).filter(|_| ctx.kind.converter.is_none());
+    } else {
+        txn.deletes.push(key.clone());
+    }
+    // Last, so that no webhook is called while other writes wait for their turn.
+    let mut charge = match review.zip(new.as_deref()) {
+        Some((review, new)) => admission::charge(review, new).await?,
         None => None,
     };
-    let is_result = ctx.kind.converter.is_none() && !ctx.dry_run;
-    if let Some(Value::Object(fields)) = new.filter(|_| is_result && old.is_none()) {
+    if ctx.dry_run {
+        let exists = item.is_none() && storage.get_latest(&key).await?.item.is_some();
+        return Ok(if exists {
+            Committed::Moved
+        } else {
+            Committed::Stored { revision, value: None }
+        });
+    }
+    let is_needed = value.is_none() || old.is_some() || charge.is_some();
+    if let Some(Value::Object(fields)) = new.as_deref_mut().filter(|_| !is_needed) {
         // The next request gets this memory while it is still in the processor's cache.
         fields.retain(|name, _| name == "metadata");
     }
-    match &value {
-        Some(value) => {
-            let lease = store_lease(call, ctx, old, lease).await?;
-            txn.puts.push((key, value.clone(), lease));
+    loop {
+        let mut whole = txn.clone();
+        if let Some(charge) = &charge {
+            charge.add_to(&mut whole);
         }
-        None => txn.deletes.push(key),
-    }
-    if ctx.dry_run {
-        return Ok(Committed::Stored { revision, value: None });
-    }
-    let outcome = call.server.storage.txn(txn.clone()).await?;
-    match outcome {
-        Outcome::Committed(revision) => {
-            call.footprint.set_written();
-            Ok(Committed::Stored { revision, value: value.filter(|_| is_result) })
-        }
-        Outcome::Failed(current) => {
-            let holds = |at: usize| match &txn.compares[at] {
-                Compare::Revision(_, wanted) => {
-                    current[at].as_ref().map_or(0, |item| item.revision) == *wanted
-                }
-                Compare::Value(_, wanted) => {
-                    current[at].as_ref().is_some_and(|item| item.value == *wanted)
-                }
-            };
-            if fences == 1 && !holds(1) {
-                return Err(fence::broken(&call.headers));
+        let outcome = storage.txn(whole).await;
+        let current = match outcome.inspect_err(|_| call.footprint.set_in_doubt())? {
+            Outcome::Committed(revision) => {
+                call.footprint.set_written();
+                return Ok(Committed::Stored { revision, value });
             }
-            if let Some(guard) = guard
-                && !holds(guard)
-            {
-                return Err(custom::definition_changed());
+            Outcome::Failed(current) => current,
+        };
+        let failed = failed(&txn, &current);
+        match (&mut charge, review.zip(new.as_deref())) {
+            (Some(charge), Some((review, new))) if failed.is_empty() => {
+                Box::pin(charge.renew(review, new)).await?;
             }
-            Ok(if holds(0) { Committed::Busy } else { Committed::Moved })
+            _ => return conditions.outcome(call, &failed),
         }
     }
 }
 
-/// Stored bytes of an object, in the version that its kind is stored in. If that is another one, the object becomes what
-/// a read returns.
+/// Conditions of a transaction whose failure has a meaning of its own.
+struct Conditions {
+    object: Compare,
+    fence: Option<Compare>,
+    definition: Option<Compare>,
+}
+
+impl Conditions {
+    fn outcome(&self, call: &Call, failed: &[&Compare]) -> Result<Committed, Status> {
+        let has_failed = |compare: &Compare| failed.contains(&compare);
+        if self.fence.as_ref().is_some_and(has_failed) {
+            return Err(fence::broken(&call.headers));
+        }
+        if self.definition.as_ref().is_some_and(has_failed) {
+            return Err(custom::definition_changed());
+        }
+        Ok(if has_failed(&self.object) { Committed::Moved } else { Committed::Busy })
+    }
+}
+
+/// Conditions that don't hold for the items of [`Outcome::Failed`].
+fn failed<'t>(txn: &'t Txn, current: &[Option<Item>]) -> Vec<&'t Compare> {
+    let pairs = txn.compares.iter().zip(current);
+    let failed = pairs.filter(|(compare, item)| match compare {
+        Compare::Revision(_, wanted) => item.as_ref().map_or(0, |item| item.revision) != *wanted,
+        Compare::Value(_, wanted) => item.as_ref().is_none_or(|item| item.value != *wanted),
+    });
+    failed.map(|(compare, _)| compare).collect()
+}
+
+/// Stored bytes of an object, in the version that its kind is stored in. The object becomes what a read returns.
 async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Result<Bytes, Status> {
     if let Some(converter) = &ctx.kind.converter
         && let Some(stored) = converter.to_storage(ctx.kind, object).await?
@@ -123,20 +162,24 @@ async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Res
         *object = conversion::object_to(ctx.kind, stored).await?;
         return Ok(bytes);
     }
-    Ok(document::encode_managed(object, entries))
+    let Some(custom) = &ctx.kind.custom else {
+        return Ok(document::encode_managed(object, entries));
+    };
+    // Prunes, which server-side apply hasn't done.
+    custom.version().convert(object);
+    let bytes = document::encode(object);
+    if custom.version().has_default_status() {
+        custom.version().set_defaults(object)?;
+    }
+    Ok(bytes)
 }
 
 /// Store lease of an object: kinds with a TTL get one at creation and keep it.
-async fn store_lease(
-    call: &Call,
-    ctx: &Ctx<'_>,
-    old: Option<&Value>,
-    lease: i64,
-) -> Result<i64, Status> {
+async fn store_lease(call: &Call, ctx: &Ctx<'_>, old: Option<&Item>) -> Result<i64, Status> {
     match ctx.kind.strategy.rules().ttl {
         Some(seconds) if old.is_none() && !ctx.dry_run => {
             Ok(call.server.storage.lease(seconds).await?)
         }
-        _ => Ok(lease),
+        _ => Ok(old.map_or(0, |item| item.lease)),
     }
 }

@@ -3,18 +3,16 @@
 use api::status::Status;
 use serde_json::Value;
 
-use super::commit::{self, Committed, Write};
+use super::attempts::Attempts;
+use super::commit::{self, Committed, With, Write};
 use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, before, input};
 use crate::admission::{self, Operation, Review};
 use crate::document;
 use crate::fields;
 use crate::managers;
-use crate::storage::Txn;
 use crate::strategy::Ctx;
 
-/// Attempts after conflicts about generated names, addresses and quotas.
-const ATTEMPTS: usize = 16;
 const MANAGED_FIELDS: &str = "/metadata/managedFields";
 
 /// Origin of a new object.
@@ -53,8 +51,10 @@ pub(crate) async fn run(
     // Further attempts start from the body again, unless that would call webhooks twice.
     let admitted = (!is_repeatable).then(|| encode_unmanaged(&mut object)).transpose()?;
     let mut last = None;
-    for attempt in 0..ATTEMPTS {
-        if attempt > 0 {
+    let review = Review::new(call, Operation::Create, None, ctx.dry_run);
+    let mut attempts = Attempts::of(call);
+    while attempts.next().await {
+        if attempts.is_retry() {
             let again = match &admitted {
                 Some(text) => serde_json::from_slice(text).map_err(internal)?,
                 None => Box::pin(admit_again(call, &ctx, options)).await?,
@@ -68,21 +68,11 @@ pub(crate) async fn run(
                 before::generate_name(&mut object);
             }
         }
-        let charged = validate(call, &ctx, &mut object).await?;
+        validate(call, &ctx, &mut object).await?;
         let key = call.key(call.namespace(), fields::text(&object, "/metadata/name"));
-        if ctx.dry_run && call.server.storage.get_local(&key).await?.item.is_some() {
-            return Err(exists(call, &object, None));
-        }
         let (new, entries) = (Some(&mut object), entries.as_deref());
-        let write = Write {
-            key: key.clone(),
-            new,
-            entries,
-            old: None,
-            revision: 0,
-            lease: 0,
-            with: charged,
-        };
+        let write =
+            Write { key: key.clone(), new, entries, old: None, with: With::Quotas(&review) };
         match commit::commit(call, &ctx, write).await? {
             Committed::Stored { revision, value: Some(value) } => {
                 return Ok(Answer::stored(value, revision).code(201));
@@ -184,14 +174,12 @@ async fn admit_again(call: &Call, ctx: &Ctx<'_>, options: &WriteOptions) -> Resu
     Ok(object)
 }
 
-/// Runs the kind's strategy, validation and validating admission. Returns the changes of quotas to commit along.
-async fn validate(call: &Call, ctx: &Ctx<'_>, object: &mut Value) -> Result<Option<Txn>, Status> {
+/// Runs the kind's strategy, validation and validating admission.
+async fn validate(call: &Call, ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
     before::create(ctx, object)?;
     before::validate(call, ctx, object, None).await?;
     ctx.kind.strategy.complete(object);
-    admission::validate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
-    let review = Review::new(call, Operation::Create, None, ctx.dry_run);
-    admission::charge(&review, Some(object)).await
+    admission::validate(call, Operation::Create, Some(object), None, ctx.dry_run).await
 }
 
 /// 409 AlreadyExists; the message tells if the existing object is being deleted.

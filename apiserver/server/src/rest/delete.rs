@@ -5,7 +5,8 @@ use api::facts::{Gvk, registry};
 use api::status::Status;
 use serde_json::Value;
 
-use super::commit::{self, Committed, Write};
+use super::attempts::Attempts;
+use super::commit::{self, Committed, With, Write};
 use super::delete_options::DeleteOptions;
 use super::update::conflict;
 use super::{Answer, Call, Payload, input};
@@ -16,8 +17,6 @@ use crate::negotiate::content_type;
 use crate::storage::{Item, Txn};
 use crate::strategy::{Ctx, Propagation};
 
-/// Attempts after conflicts with other writers.
-const ATTEMPTS: usize = 16;
 /// Finalizer for `propagationPolicy: Orphan`.
 const ORPHAN: &str = "orphan";
 /// Finalizer for `propagationPolicy: Foreground`.
@@ -115,11 +114,11 @@ pub(crate) async fn remove(
 ) -> Result<Deleted, Status> {
     let ctx = call.ctx(options.is_dry_run());
     let key = call.key(call.namespace(), name);
-    let mut admitted = false;
     let mut options = options.clone();
     let mut marked: Option<Value> = None;
-    for attempt in 0..ATTEMPTS {
-        let item = call.read(&key, attempt > 0).await?;
+    let mut attempts = Attempts::of(call);
+    while attempts.next().await {
+        let item = call.read(&key, attempts.is_retry()).await?;
         let found = call.decode_found(item.as_ref()).await?;
         if let Some(object) = marked.take_if(|marked| has_gone(marked, found.as_ref())) {
             return Ok(Deleted { object, gone: true });
@@ -131,11 +130,11 @@ pub(crate) async fn remove(
         if options.ignore_read_errors {
             return Err(readable(call, name, &item));
         }
-        if !admitted {
+        // Again after a conflict: the other write may have protected the object.
+        if marked.is_none() {
             let dry_run = ctx.dry_run;
             admission::mutate(call, Operation::Delete, None, Some(&old), dry_run).await?;
             admission::validate(call, Operation::Delete, None, Some(&old), dry_run).await?;
-            admitted = true;
         }
         ctx.kind.strategy.check_delete(&ctx, &old)?;
         let attempt = Attempt { item: &item, old: &old, base: &old, options: &options, with: None };
@@ -209,9 +208,9 @@ pub(crate) async fn attempt(
     if !gone && !changed {
         return Ok(Attempted::Deleted(Deleted { object: new, gone }));
     }
-    let (key, revision, lease) = (item.key.clone(), item.revision, item.lease);
+    let (key, with) = (item.key.clone(), with.map_or(With::Nothing, With::Txn));
     let target = (!gone).then_some(&mut new);
-    let write = Write { key, new: target, entries: None, old: Some(old), revision, lease, with };
+    let write = Write { key, new: target, entries: None, old: Some((item, old)), with };
     match commit::commit(call, ctx, write).await? {
         Committed::Stored { revision, .. } if cut => {
             document::set_revision(&mut new, revision);

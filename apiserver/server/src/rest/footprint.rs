@@ -15,6 +15,7 @@ pub(crate) struct Footprint {
     /// Revisions by key, of objects that may be outdated.
     reads: Mutex<BTreeMap<Bytes, i64>>,
     has_written: AtomicBool,
+    is_in_doubt: AtomicBool,
 }
 
 impl Footprint {
@@ -45,6 +46,16 @@ impl Footprint {
 
     pub(crate) fn has_written(&self) -> bool {
         self.has_written.load(Ordering::Relaxed)
+    }
+
+    /// Records that a transaction has ended with an error, and may have been committed.
+    pub(crate) fn set_in_doubt(&self) {
+        self.is_in_doubt.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the request has certainly written nothing.
+    pub(super) fn is_repeatable(&self) -> bool {
+        !self.has_written() && !self.is_in_doubt.load(Ordering::Relaxed)
     }
 
     /// Whether the request has written nothing, and has read an object that the cluster has changed since. The replica

@@ -14,11 +14,10 @@ const CHUNK: usize = 500;
 
 pub(crate) async fn list(call: &Call) -> Result<Answer, Status> {
     let options = ListOptions::parse(&call.info, false)?;
-    let mut page = read(call, &options).await?;
+    let page = read(call, &options).await?;
     if let Some(control) = &call.server.flow_control {
         control.costs.observe(&call.info, &page);
     }
-    call.convert_read(&mut page.items).await?;
     Ok(Answer { code: 200, payload: Payload::List(page) })
 }
 
@@ -33,6 +32,7 @@ struct Plan {
     from: Option<String>,
 }
 
+/// Reads the selected objects, in the version of the request.
 pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Status> {
     let predicate = Predicate::new(&call.kind, options)?;
     let prefix = keys::prefix(&call.kind.folder, Some(call.namespace()));
@@ -40,6 +40,7 @@ pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Sta
     let mut pages = pages(call, &predicate, &prefix, &plan).await;
     let mut list = List::default();
     let mut scanned = 0;
+    let converts_first = predicate.needs_conversion(&call.kind);
     while pages.has_more() && (plan.limit == 0 || list.items.len() < plan.limit) {
         if scanned > 0 {
             tokio::task::yield_now().await;
@@ -52,14 +53,20 @@ pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Sta
         let items = pages.next(limit).await.map_err(|error| gone(error, &plan))?;
         let count = items.len();
         scanned += count;
-        for (at, item) in items.into_iter().enumerate() {
-            if !predicate.matches(&item.value) {
+        let (keys, mut items): (Vec<_>, Vec<_>) =
+            items.into_iter().map(|item| (item.key, (item.value, item.revision))).unzip();
+        if converts_first {
+            call.convert_read(&mut items).await?;
+        }
+        for (at, (key, (value, revision))) in keys.into_iter().zip(items).enumerate() {
+            if !predicate.matches(&value) {
                 continue;
             }
-            list.items.push((item.value, item.revision));
+            list.items.push((value, revision));
+            list.keys.push(key.clone());
             if list.items.len() == plan.limit {
                 if at + 1 < count || pages.has_more() {
-                    let start = String::from_utf8_lossy(&item.key[prefix.len()..]);
+                    let start = String::from_utf8_lossy(&key[prefix.len()..]);
                     list.continue_token =
                         continue_token::encode(&format!("{start}\0"), pages.revision());
                 }
@@ -72,6 +79,9 @@ pub(crate) async fn read(call: &Call, options: &ListOptions) -> Result<List, Sta
     }
     call.server.selector_indexes.scanned(&call.kind.folder, predicate.terms(), scanned);
     list.revision = pages.revision();
+    if !converts_first {
+        call.convert_read(&mut list.items).await?;
+    }
     Ok(list)
 }
 

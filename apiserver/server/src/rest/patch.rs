@@ -408,10 +408,12 @@ impl Patcher<'_> {
             );
             Status::new(500, "", &text)
         };
-        if call.kind.is_built_in() {
+        let decoded = if let Some(custom) = &call.kind.custom {
+            custom.version().decode_applied(new)
+        } else {
             patch::convertible(call.kind.ty(), &new).map_err(|why| unconvertible(&why))?;
-        }
-        let decoded = self.decode_value(new, Strictness::Ignore);
+            self.decode_value(new, Strictness::Ignore)
+        };
         let decoded = decoded.map_err(|error| unconvertible(&error.to_string()))?;
         match self.options.strictness {
             Strictness::Strict if !self.problems.is_empty() => {

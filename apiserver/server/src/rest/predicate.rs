@@ -74,6 +74,13 @@ impl Predicate {
         self.deep
     }
 
+    /// Whether objects must be converted before they are matched. Conversion and defaults change the fields of custom
+    /// objects, and a webhook may change their labels.
+    pub(crate) fn needs_conversion(&self, kind: &Kind) -> bool {
+        (self.deep && !kind.is_built_in())
+            || (self.labels.is_some() && kind.has_conversion_webhook())
+    }
+
     /// Whether a stored object may be selected: false if it lacks a text that selected objects contain.
     pub(crate) fn may_match(&self, stored: &[u8]) -> bool {
         self.texts.iter().all(|text| text.find(stored).is_some())

@@ -4,7 +4,8 @@ use api::status::Status;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::commit::{self, Committed, Write};
+use super::attempts::Attempts;
+use super::commit::{self, Committed, With, Write};
 use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, before, create, input};
 use crate::access::Attributes;
@@ -17,7 +18,7 @@ use crate::request_info::Subresource;
 use crate::storage::Item;
 use crate::strategy::Ctx;
 
-/// Attempts after conflicts with other writers.
+/// Attempts to create or update an object that other clients create and delete in turns.
 pub(super) const ATTEMPTS: usize = 16;
 
 /// Change of the current object by an update or patch.
@@ -121,8 +122,9 @@ pub(crate) async fn run(
 ) -> Result<Answer, Status> {
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
-    for attempt in 0..ATTEMPTS {
-        let item = call.read(&key, attempt > 0).await?;
+    let mut attempts = Attempts::of(call);
+    while attempts.next().await {
+        let item = call.read(&key, attempts.is_retry()).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let is_apart = transform.leaves_managed_fields(ctx.subresource)
             && managers::may_be_apart(call, ctx.dry_run);
@@ -218,24 +220,22 @@ async fn once(
     }
     admission::validate(call, Operation::Update, Some(&new), Some(old), dry_run).await?;
     let review = Review::new(call, Operation::Update, Some(old), dry_run);
-    let with = admission::charge(&review, Some(&new)).await?;
     document::set_revision(&mut new, item.revision);
     let gone = goes(ctx, &new);
     let is_same = !gone && same(&new, old) && same_texts(entries, current.entries);
-    if is_same && !call.server.storage.is_stale(key).await? {
+    if is_same && !ctx.kind.is_built_in() {
+        // The stored bytes decide: they may be in an earlier storage version, or lack defaults.
+        fields::copy(&mut new, old, "/metadata/managedFields");
+    } else if is_same && !call.server.storage.is_stale(key).await? {
         managers::attach(&mut new, entries);
         return Ok(Some(Answer::object(new)));
     }
-    let lease = item.lease;
-    let revision = item.revision;
     let write = Write {
         key: key.clone(),
         new: (!gone).then_some(&mut new),
         entries,
-        old: Some(old),
-        revision,
-        lease,
-        with,
+        old: Some((item, old)),
+        with: With::Quotas(&review),
     };
     let committed = commit::commit(call, ctx, write).await?;
     match committed {

@@ -1,5 +1,7 @@
 //! Requests to a replica that lags behind the one through which a client has just written.
 
+mod admission;
+
 use async_trait::async_trait;
 use tokio::sync::watch;
 
@@ -7,7 +9,7 @@ use super::*;
 use crate::storage::{Batch, Error, Got, Outcome, Page, Range, Watch, keys};
 
 /// Replica of an in-memory store that applies writes only for a barrier or a write of its own.
-struct Lagging {
+pub(super) struct Lagging {
     memory: Arc<Memory>,
     applied: watch::Sender<i64>,
     /// Whether leases are granted; otherwise their requests wait.
@@ -84,6 +86,12 @@ impl Watch for LaggingWatch {
 async fn replicas() -> (Rig, Rig, Arc<Lagging>) {
     let ahead = Rig::start().await;
     ahead.create(ACCOUNTS, json!({"metadata": {"name": "default"}})).await;
+    let (behind, lagging) = behind(&ahead).await;
+    (ahead, behind, lagging)
+}
+
+/// Starts a replica that lags behind a server.
+pub(super) async fn behind(ahead: &Rig) -> (Rig, Arc<Lagging>) {
     let memory = ahead.storage.clone();
     let applied = watch::Sender::new(memory.revision());
     let lagging = Arc::new(Lagging { memory, applied, grants_leases: watch::Sender::new(false) });
@@ -91,7 +99,7 @@ async fn replicas() -> (Rig, Rig, Arc<Lagging>) {
         config.signing_key.clone_from(&ahead.server.config.signing_key);
     };
     let behind = Rig::configured(lagging.clone(), ahead.storage.clone(), same_key).await;
-    (ahead, behind, lagging)
+    (behind, lagging)
 }
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";

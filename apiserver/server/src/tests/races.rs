@@ -1,5 +1,7 @@
 //! Writes that conflict with other writers or lose the store's response.
 
+pub(super) mod bursts;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -249,4 +251,58 @@ async fn a_create_whose_generated_name_is_taken_is_admitted_again_with_another()
     assert_eq!(one["metadata"]["managedFields"], other["metadata"]["managedFields"]);
     assert!(made["metadata"]["managedFields"].is_array(), "{made}");
     assert_eq!(crate::fields::list(&made, "/spec/volumes").len(), 1, "one token volume");
+}
+
+#[tokio::test]
+async fn a_patch_of_unknown_outcome_is_not_applied_again() {
+    let rig = rig(response_is_lost).await;
+    let maps = "/api/v1/namespaces/default/configmaps";
+    let map = json!({"metadata": {"name": "c", "finalizers": ["a.b/c"]}});
+    rig.admin(&format!("POST {maps}"), Some(map)).await;
+    let patch = json!([{"op": "add", "path": "/metadata/finalizers/-", "value": "a.b/d"}]);
+    let (what, media) =
+        (format!("PATCH {maps}/c"), [("content-type", "application/json-patch+json")]);
+    assert_eq!(
+        rig.send_with("admin", &["system:masters"], &what, Some(patch), &media).await.0,
+        500
+    );
+    let (_, map) = rig.admin(&format!("GET {maps}/c"), None).await;
+    assert_eq!(map["metadata"]["finalizers"], json!(["a.b/c", "a.b/d"]));
+}
+
+#[tokio::test]
+async fn a_request_that_has_waited_for_a_leader_has_no_retry_after() {
+    let rig = rig(|memory, txn| {
+        Box::pin(async move {
+            if !txn.deletes.contains(&key("serviceaccounts", "default")) {
+                return memory.txn(txn).await;
+            }
+            tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+            Err(Error::Unavailable("etcdserver: no leader".to_owned()))
+        })
+    })
+    .await;
+    tokio::time::pause();
+    let delete = "DELETE /api/v1/namespaces/default/serviceaccounts/default";
+    let (code, status) = rig.admin(delete, None).await;
+    assert_eq!((code, status.get("details")), (503, None));
+    assert_eq!(status["message"], "etcdserver: no leader");
+}
+
+#[tokio::test]
+async fn a_protobuf_list_tells_objects_of_one_revision_and_checksum_apart() {
+    let rig = Rig::start().await;
+    // Both have the same CRC-32C.
+    let names = ["hlazoodnyxks", "puyjnstgxpdl"];
+    let puts = names.map(|name| {
+        let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
+        (key("configmaps", name), document::encode(&map), 0)
+    });
+    rig.storage.txn(Txn { puts: puts.into(), ..Txn::default() }).await.unwrap();
+    let get = "GET /api/v1/namespaces/default/configmaps";
+    let protobuf = [("accept", "application/vnd.kubernetes.protobuf")];
+    for _ in 0..2 {
+        let (_, list) = rig.send_with("admin", &["system:masters"], get, None, &protobuf).await;
+        assert_eq!(names.map(|name| list.as_str().unwrap().matches(name).count()), [1, 1]);
+    }
 }

@@ -4,6 +4,7 @@ use api::facts::split_api_version;
 use api::selector::Labels;
 use api::status::Status;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::compiled::{Binding, Policy};
 use crate::admission::{Review, lookup};
@@ -51,21 +52,24 @@ pub(super) async fn parameters(
                 Err(error) => return Ok(Err(error.to_string())),
             };
             let all = lookup::all(review.call, resource.group, resource.plural, namespace).await?;
+            // A conversion webhook may change labels.
+            let converts_labels = found.has_conversion_webhook();
             let matches = |object: &Value| labels.matches_value(object.pointer("/metadata/labels"));
-            all.into_iter().filter(|object| matches(object)).collect()
+            let candidates = all.into_iter().filter(|object| converts_labels || matches(object));
+            let candidates = candidates.map(Arc::unwrap_or_clone).collect();
+            let mut objects = conversion::objects_to(found, candidates).await?;
+            objects.retain(matches);
+            objects
         }
         name => {
             let object =
                 lookup::object(review.call, resource.group, resource.plural, namespace, name);
-            Vec::from_iter(object.await?)
+            let objects = Vec::from_iter(object.await?.map(Arc::unwrap_or_clone));
+            conversion::objects_to(found, objects).await?
         }
     };
     if objects.is_empty() && fields::text(reference, "/parameterNotFoundAction") == "Deny" {
         return Ok(Err(NOT_FOUND.to_owned()));
     }
-    let mut converted = Vec::with_capacity(objects.len());
-    for object in objects {
-        converted.push(conversion::object_to(found, Value::clone(&object)).await?);
-    }
-    Ok(Ok(converted))
+    Ok(Ok(objects))
 }

@@ -2,9 +2,10 @@
 //!
 //! A request is checked against `status.hard` and `status.used` of the namespace's quotas, and the new `status.used`
 //! is committed together with the object. Concurrent writes can't exceed the quota, and a failed write consumes
-//! nothing. As upstream, the quota controller releases usage when objects are deleted.
+//! nothing. Such writes take [`turns`]. As upstream, the quota controller releases usage when objects are deleted.
 
 mod scopes;
+pub(super) mod turns;
 mod usage;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use api::quantity::Quantity;
 use api::status::Status;
 use serde_json::Value;
 
+use self::turns::Turn;
 use super::lookup::{self, Found};
 use super::resources::{Amounts, amounts};
 use super::{Operation, Review};
@@ -28,17 +30,38 @@ struct Quota {
     used: Amounts,
 }
 
-/// Checks a write against its namespace's quotas; returns the updates of their usage for the write's transaction, or
-/// 403 when a quota is exceeded.
-pub(crate) async fn charge(
-    review: &Review<'_>,
-    new: Option<&Value>,
-) -> Result<Option<Txn>, Status> {
-    let Some(new) = new.filter(|_| can_increase_usage(review)) else { return Ok(None) };
-    let quotas = quotas(review, new).await?;
-    if quotas.is_empty() {
+/// Updates of the quotas' usage for the transaction of a write. Other writes under these quotas wait until it is dropped.
+pub(crate) struct Charge {
+    updates: Txn,
+    turn: Turn,
+}
+
+impl Charge {
+    pub(crate) fn add_to(&self, txn: &mut Txn) {
+        txn.compares.extend_from_slice(&self.updates.compares);
+        txn.puts.extend_from_slice(&self.updates.puts);
+    }
+
+    /// Checks the write again after another replica or the quota controller has changed a quota.
+    pub(crate) async fn renew(&mut self, review: &Review<'_>, new: &Value) -> Result<(), Status> {
+        self.turn.overtaken();
+        review.call.server.storage.barrier().await?;
+        self.updates = updates(review, new, quotas(review, new).await?)?;
+        Ok(())
+    }
+}
+
+/// Checks a write against its namespace's quotas; 403 when one is exceeded, `None` if no usage changes.
+pub(crate) async fn charge(review: &Review<'_>, new: &Value) -> Result<Option<Charge>, Status> {
+    if !can_increase_usage(review) || quotas(review, new).await?.is_empty() {
         return Ok(None);
     }
+    let turn = review.call.server.lookups.quota_turns.take(review.call.namespace()).await;
+    let updates = updates(review, new, quotas(review, new).await?)?;
+    Ok((!updates.puts.is_empty()).then_some(Charge { updates, turn }))
+}
+
+fn updates(review: &Review<'_>, new: &Value, quotas: Vec<Quota>) -> Result<Txn, Status> {
     let refuse = |why: &str| Err(review.forbidden(Some(new), why));
     for quota in &quotas {
         let name = fields::text(&quota.stored.object, "/metadata/name");
@@ -81,7 +104,7 @@ pub(crate) async fn charge(
         }
         update_usage(review, quota, &asked, &used, &mut txn);
     }
-    Ok(Some(txn))
+    Ok(txn)
 }
 
 /// Whether a write can increase usage: creations, Pod resizes, and updates of Services and PersistentVolumeClaims.

@@ -10,15 +10,14 @@ use crate::admission::{self, Operation};
 use crate::document;
 use crate::fields;
 use crate::request_info::Subresource;
-use crate::rest::commit::{self, Committed, Write};
+use crate::rest::attempts::Attempts;
+use crate::rest::commit::{self, Committed, With, Write};
 use crate::rest::update::check_precondition;
 use crate::rest::write_options::{self, WriteOptions};
 use crate::rest::{Answer, Call, before, input};
 use crate::storage::keys;
 
 const GVK: Gvk<'static> = Gvk { group: "", version: "v1", kind: "Binding" };
-/// Attempts after conflicts with other writers.
-const ATTEMPTS: usize = 16;
 /// Node labels that are copied to the Pod.
 const TOPOLOGY: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
 
@@ -76,8 +75,9 @@ async fn bind(
     check_target(&binding)?;
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
-    for attempt in 0..ATTEMPTS {
-        let item = call.read(&key, attempt > 0).await?;
+    let mut attempts = Attempts::of(call);
+    while attempts.next().await {
+        let item = call.read(&key, attempts.is_retry()).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let (old, entries) = call.decode_unmanaged(&item)?;
         for field in ["uid", "resourceVersion"] {
@@ -86,15 +86,12 @@ async fn bind(
         check_pod(&old)?;
         let mut new = bound(&old, &binding, &labels);
         before::canonical(&ctx, &mut new)?;
-        let (revision, lease) = (item.revision, item.lease);
         let write = Write {
             key: key.clone(),
             new: Some(&mut new),
             entries,
-            old: Some(&old),
-            revision,
-            lease,
-            with: None,
+            old: Some((&item, &old)),
+            with: With::Nothing,
         };
         match commit::commit(call, &ctx, write).await? {
             Committed::Stored { .. } => return Ok(done()),

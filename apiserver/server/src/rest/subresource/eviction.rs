@@ -12,6 +12,7 @@ use crate::document;
 use crate::fields;
 use crate::managers;
 use crate::request_info::Subresource;
+use crate::rest::attempts::Attempts;
 use crate::rest::delete::{self, Attempt, Attempted};
 use crate::rest::delete_options::DeleteOptions;
 use crate::rest::write_options::{self, WriteOptions};
@@ -19,8 +20,6 @@ use crate::rest::{Answer, Call, input};
 use crate::storage::{Compare, Item, Range, Txn, keys};
 
 const GVK: Gvk<'static> = Gvk { group: "policy", version: "v1", kind: "Eviction" };
-/// Attempts after conflicts with other writers of Pod or budget.
-const ATTEMPTS: usize = 16;
 /// Maximum size of `status.disruptedPods`.
 const PENDING: usize = 2000;
 
@@ -50,7 +49,8 @@ pub(super) async fn evict(call: &Call) -> Result<Answer, Status> {
     let ctx = call.ctx(dry_run);
     let key = call.key(call.namespace(), &call.info.name);
     let mut evicted: Option<Value> = None;
-    for _ in 0..ATTEMPTS {
+    let mut attempts = Attempts::of(call);
+    while attempts.next().await {
         let item = call.server.storage.get_latest(&key).await?.item;
         let found = call.decode_found(item.as_ref()).await?;
         if evicted.as_ref().is_some_and(|evicted| delete::has_gone(evicted, found.as_ref())) {

@@ -110,6 +110,8 @@ async fn find_free(ctx: &Ctx<'_>) -> Result<IpAddr, Status> {
             return Ok(ip);
         }
     }
+    // This replica may not know yet of the latest releases.
+    ctx.server.storage.barrier().await?;
     for offset in (low..count).chain(0..low) {
         let ip = nth(first, offset);
         if is_free(ctx, &ip.to_string()).await? {
@@ -137,7 +139,7 @@ async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Stat
         )
     } else if !inside {
         "the provided network does not match the current range".to_owned()
-    } else if !ctx.dry_run && !is_free(ctx, ip).await? {
+    } else if !ctx.dry_run && ctx.server.storage.get_latest(&key(ip)).await?.item.is_some() {
         "provided IP is already allocated".to_owned()
     } else {
         return Ok(());

@@ -145,7 +145,7 @@ async fn check_free(ctx: &Ctx<'_>, name: &str, at: usize, number: i64) -> Result
     let (low, high) = ctx.server.config.node_ports;
     let text = if number < i64::from(low) || number > i64::from(high) {
         format!("provided port is not in the valid range. The range of valid ports is {low}-{high}")
-    } else if !is_free(ctx, number).await? {
+    } else if ctx.server.storage.get_latest(&key(number)).await?.item.is_some() {
         ALLOCATED_ERROR.to_owned()
     } else {
         return Ok(());
@@ -168,6 +168,8 @@ async fn find_free(ctx: &Ctx<'_>, taken: &BTreeSet<i64>) -> Result<i64, Status> 
             return Ok(number);
         }
     }
+    // This replica may not know yet of the latest releases.
+    ctx.server.storage.barrier().await?;
     for number in low..=high {
         let number = i64::from(number);
         if !taken.contains(&number) && is_free(ctx, number).await? {
