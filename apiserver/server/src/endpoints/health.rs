@@ -24,6 +24,8 @@ enum Condition {
     Running,
     /// The store responds.
     Store,
+    /// The store responds, and this master's copy isn't damaged. Not for `livez`: a restart repairs nothing.
+    IntactStore,
     /// The plugins for encryption at rest are healthy.
     Encryption,
     /// The RBAC caches are filled.
@@ -47,7 +49,7 @@ const CHECKS: [Check; 37] = [
     Check("log", Condition::Running, true, true),
     Check("loopback-serving-certificate", Condition::Running, true, false),
     Check("etcd", Condition::Store, true, true),
-    Check("etcd-readiness", Condition::Store, false, true),
+    Check("etcd-readiness", Condition::IntactStore, false, true),
     Check(KMS, Condition::Encryption, true, true),
     Check("informer-sync", Condition::Synced, false, true),
     Check("+start-apiserver-admission-initializer", Condition::Running, true, true),
@@ -152,7 +154,12 @@ pub(super) async fn serve(request: &Request, parts: &[&str]) -> Option<Response<
 async fn examine(server: &Server, condition: Condition) -> Result<(), String> {
     let holds = match condition {
         Condition::Running => true,
-        Condition::Store => {
+        Condition::Store | Condition::IntactStore => {
+            if condition == Condition::IntactStore
+                && let Some(damage) = server.storage.damage()
+            {
+                return Err(damage);
+            }
             let limit = std::time::Duration::from_secs(2);
             match tokio::time::timeout(limit, server.storage.barrier()).await {
                 Ok(Ok(_)) => true,
