@@ -2,6 +2,7 @@
 //! authorization, dispatch. Requests from inside the process pass it like those over HTTPS.
 
 mod body;
+mod route;
 
 pub(crate) use body::read;
 
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 use stdx::serve::{Body, PeerInfo};
 use tracing::Instrument as _;
 
+pub(crate) use self::route::no_such_resource;
 use crate::access::authenticate::{EXTRA_SPACE, has_extra_space};
 use crate::aggregation;
 use crate::audit;
@@ -134,7 +136,9 @@ fn time_limit(server: &Server, info: &RequestInfo) -> Result<Option<Duration>, S
     match stdx::go_duration::parse(text) {
         Ok(limit) if limit.is_zero() => Ok(Some(longest)),
         Ok(limit) => Ok(Some(limit.min(longest))),
-        Err(_) => Err(Status::bad_request("invalid timeout specified in the request URL")),
+        Err(why) => Err(Status::bad_request(&format!(
+            "invalid timeout specified in the request URL - {why}"
+        ))),
     }
 }
 
@@ -316,18 +320,20 @@ async fn resource(
         body::drain(body).await;
         return Ok(endpoints::unknown_path());
     }
-    let checked = found.ok_or_else(no_such_resource).and_then(|kind| {
-        check_shape(&parts.method, &info, &kind)?;
-        check_segment(&info.name)?;
-        Ok(kind)
-    });
-    let kind = match checked {
-        Ok(kind) => kind,
-        Err(status) => {
-            body::drain(body).await;
-            return Err(status);
-        }
+    let Some(kind) = found else {
+        body::drain(body).await;
+        return Err(no_such_resource());
     };
+    if let Err(status) =
+        route::check(&parts.method, &info, &kind).and_then(|()| check_segment(&info.name))
+    {
+        body::drain(body).await;
+        let warning = kind.custom.as_ref().and_then(|custom| custom.version().deprecation.as_ref());
+        let Some(warning) = warning else { return Err(status) };
+        let mut response = respond::failure(error_form(&parts.headers), &status);
+        respond::warn(&mut response, warning);
+        return Ok(response);
+    }
     if info.subresource == Subresource::Log && asks_for_shape(&parts.headers) {
         let offer =
             Offer { protobuf: true, yaml: true, metadata: false, tables: false, watch: false };
@@ -398,85 +404,4 @@ fn asks_for_shape(headers: &HeaderMap) -> bool {
 fn names_media_type(headers: &HeaderMap) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     accept.is_some_and(|text| text.contains("application/"))
-}
-
-/// Checks that the verb exists for scope, subresource and method of the path.
-fn check_shape(
-    method: &http::Method,
-    info: &RequestInfo,
-    kind: &crate::kind::Kind,
-) -> Result<(), Status> {
-    let resource = &kind.resource;
-    let proxied = info.subresource == Subresource::Proxy;
-    let is_forwarded = proxied && matches!(*method, http::Method::HEAD | http::Method::OPTIONS);
-    if (info.verb == Verb::Other || *method == http::Method::HEAD) && !is_forwarded {
-        return Err(rest::not_allowed());
-    }
-    if info.verb == Verb::Watch && *method != http::Method::GET {
-        return Err(rest::not_allowed());
-    }
-    if info.verb == Verb::Proxy || (info.verb == Verb::Watch && !info.subresource.is_none()) {
-        return Err(no_such_resource());
-    }
-    if !info.rest.is_empty() && info.subresource != Subresource::Proxy {
-        return Err(no_such_resource());
-    }
-    if !info.subresource.is_none() {
-        let subresource = kind.subresource(info.subresource.as_str()).ok_or_else(|| match kind
-            .is_built_in()
-        {
-            true => no_such_resource(),
-            false => Status::not_found(resource.group, resource.plural, &info.name),
-        })?;
-        if resource.namespaced && info.namespace.is_empty() {
-            return Err(no_such_resource());
-        }
-        let verb = if info.verb == Verb::Watch { Verb::Get } else { info.verb };
-        if !proxied && !subresource.verbs.contains(&verb.as_str()) {
-            return Err(match kind.is_built_in() {
-                true => rest::not_allowed(),
-                false => not_supported(kind, verb),
-            });
-        }
-        return Ok(());
-    }
-    let named =
-        !matches!(info.verb, Verb::List | Verb::Watch | Verb::Create | Verb::DeleteCollection);
-    if resource.namespaced && info.namespace.is_empty() && named {
-        return Err(no_such_resource());
-    }
-    let has_name = named || (info.verb == Verb::Create && !info.name.is_empty());
-    if info.verb == Verb::Create && has_name {
-        return Err(rest::not_allowed());
-    }
-    if resource.namespaced && info.namespace.is_empty() && info.verb == Verb::Create {
-        return Err(rest::not_allowed());
-    }
-    if resource.namespaced && info.namespace.is_empty() && info.verb == Verb::DeleteCollection {
-        return Err(rest::not_allowed());
-    }
-    // Creation is rejected later, with the name of the object.
-    let is_terminating = kind.custom.as_ref().is_some_and(|custom| custom.terminating);
-    if !resource.allows(info.verb.as_str()) && !is_terminating {
-        let none = !resource.verbs.iter().any(|verb| matches!(*verb, "get" | "list"));
-        let lost = named && none && !info.name.is_empty();
-        return Err(if lost { no_such_resource() } else { rest::not_allowed() });
-    }
-    if !resource.namespaced && info.is_inside_namespace() {
-        return Err(no_such_resource());
-    }
-    Ok(())
-}
-
-/// 405 for a subresource of a custom resource.
-fn not_supported(kind: &crate::kind::Kind, verb: Verb) -> Status {
-    let resource = &kind.resource;
-    let name = format!("{}.{}", resource.plural, resource.group);
-    let message = format!("{} is not supported on resources of kind {name:?}", verb.as_str());
-    Status::new(405, "MethodNotAllowed", &message).about(resource.group, resource.plural, "")
-}
-
-/// 404 for an unknown path in a served group.
-pub(crate) fn no_such_resource() -> Status {
-    Status::new(404, "NotFound", "the server could not find the requested resource")
 }
