@@ -230,11 +230,26 @@ pub(crate) async fn attempt(
 fn mark(ctx: &Ctx<'_>, old: &Value, options: &DeleteOptions) -> (Value, bool) {
     let strategy = ctx.kind.strategy;
     let mut new = old.clone();
+    // During a grace period only a shorter one changes anything (`rest.BeforeDelete`).
+    let running = fields::integer(old, "/metadata/deletionGracePeriodSeconds").unwrap_or(0);
+    let shorter = options
+        .grace
+        .map(|grace| if grace < 0 { 1 } else { grace })
+        .filter(|grace| *grace < running);
+    if running > 0 && shorter.is_none() {
+        return (new, false);
+    }
     set_policy(ctx, &mut new, options);
     let grace = strategy.grace(old, options.grace);
     let marked = fields::has(old, "/metadata/deletionTimestamp");
     if marked {
-        shorten(&mut new, grace);
+        if let Some(grace) = shorter {
+            shorten(&mut new, running, grace);
+        } else if !fields::list(&new, "/metadata/finalizers").is_empty()
+            && strategy.can_be_removed(&new)
+        {
+            fields::set(&mut new, "/metadata/deletionGracePeriodSeconds", 0);
+        }
     } else {
         let held = !fields::list(&new, "/metadata/finalizers").is_empty();
         let seconds = grace.unwrap_or(0);
@@ -253,11 +268,16 @@ fn mark(ctx: &Ctx<'_>, old: &Value, options: &DeleteOptions) -> (Value, bool) {
     (new, changed)
 }
 
-/// Shortens the grace period; a later deletion can't extend it.
-fn shorten(new: &mut Value, grace: Option<i64>) {
-    let current = fields::integer(new, "/metadata/deletionGracePeriodSeconds").unwrap_or(0);
-    let Some(grace) = grace.filter(|grace| *grace < current) else { return };
-    fields::set(new, "/metadata/deletionTimestamp", ending(grace));
+/// Shortens the grace period, which still counts from the first deletion.
+fn shorten(new: &mut Value, running: i64, grace: i64) {
+    let now = jiff::Timestamp::now();
+    let end = fields::text(new, "/metadata/deletionTimestamp").parse::<jiff::Timestamp>().ok();
+    let end =
+        end.and_then(|end| end.checked_sub(jiff::SignedDuration::from_secs(running - grace)).ok());
+    // A period that is over leaves a second, so that the node removes the Pod and not this request.
+    let (end, grace) =
+        end.filter(|end| *end >= now).map_or((now, grace.min(1)), |end| (end, grace));
+    fields::set(new, "/metadata/deletionTimestamp", api::meta::rfc3339(end));
     fields::set(new, "/metadata/deletionGracePeriodSeconds", grace);
 }
 

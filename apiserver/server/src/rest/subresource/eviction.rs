@@ -3,7 +3,7 @@
 
 use api::facts::{Gvk, registry};
 use api::selector::Labels;
-use api::status::Status;
+use api::status::{FieldError, Status};
 use serde_json::{Value, json};
 
 use super::done;
@@ -28,7 +28,7 @@ pub(super) async fn evict(call: &Call) -> Result<Answer, Status> {
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let ty = registry().kind(GVK.group, GVK.version, GVK.kind);
     let ty = ty.ok_or_else(|| Status::internal("no type for Eviction"))?;
-    let mut eviction = input::decode(call, ty, GVK, options.strictness)?;
+    let mut eviction = input::decode(call, ty, sent_version(call)?, options.strictness)?;
     crate::audit::request(&eviction);
     fields::set(&mut eviction, "/apiVersion", GVK.api_version());
     fields::set(&mut eviction, "/kind", GVK.kind);
@@ -42,7 +42,15 @@ pub(super) async fn evict(call: &Call) -> Result<Answer, Status> {
     if options.dry_run {
         deletion.dry_run = vec!["All".to_owned()];
     }
-    deletion.check()?;
+    if deletion.ignore_read_errors {
+        let field = "deleteOptions.ignoreStoreReadErrorWithClusterBreakingPotential";
+        let error = FieldError::invalid(
+            field,
+            true,
+            "can not be set for pod eviction, try after removing the option",
+        );
+        return Err(Status::invalid(GVK.group, GVK.kind, &call.info.name, vec![error]));
+    }
     let dry_run = deletion.is_dry_run();
     admission::mutate(call, Operation::Create, Some(&mut eviction), None, dry_run).await?;
     admission::validate(call, Operation::Create, Some(&eviction), None, dry_run).await?;
@@ -57,9 +65,11 @@ pub(super) async fn evict(call: &Call) -> Result<Answer, Status> {
             return Ok(done());
         }
         let (item, pod) = item.zip(found).ok_or_else(|| call.not_found())?;
-        delete::check_preconditions(call, &call.info.name, &pod, &deletion)?;
+
         let budget = if is_free(&pod) { None } else { budget(call, &pod).await? };
         let with = budget.map(|(item, budget)| spend(call, &item, budget, &pod)).transpose()?;
+        delete::check_preconditions(call, &call.info.name, &pod, &deletion)?;
+        deletion.check()?;
         let marked = condition(&pod);
         let attempt = Attempt {
             item: &item,
@@ -79,6 +89,13 @@ pub(super) async fn evict(call: &Call) -> Result<Answer, Status> {
         }
     }
     Err(crate::rest::update::conflict(call))
+}
+
+/// Version of the body. Clients still send `policy/v1beta1`, which has the same fields.
+fn sent_version(call: &Call) -> Result<Gvk<'static>, Status> {
+    let meta = api::codec::peek(&call.body, input::encoding(call)?);
+    let is_beta = meta.is_ok_and(|meta| meta.api_version == "policy/v1beta1");
+    Ok(if is_beta { Gvk { version: "v1beta1", ..GVK } } else { GVK })
 }
 
 /// Whether budgets don't apply: the Pod has finished, is not yet running, or is being deleted.
@@ -136,21 +153,33 @@ fn spend(call: &Call, item: &Item, mut budget: Value, pod: &Value) -> Result<Opt
         return Err(status);
     }
     let allowed = number(&budget, "/status/disruptionsAllowed");
-    let refuse = |text: &str| Err(Status::forbidden("policy", "poddisruptionbudget", &name, text));
+    let blocked = format!("The disruption budget {name} does not allow evicting pods currently");
+    let refuse = |text: &str, cause: &str| {
+        let mut status = Status::forbidden("policy", "poddisruptionbudget", &name, text);
+        status.add_cause("DisruptionBudget", &format!("{blocked}: {cause}"), "");
+        Err(status)
+    };
     if allowed < 0 {
-        return refuse("pdb disruptions allowed is negative");
+        let text = "pdb disruptions allowed is negative";
+        return refuse(text, text);
     }
     let pending = budget.pointer("/status/disruptedPods").and_then(Value::as_object);
     let mut pending = pending.cloned().unwrap_or_default();
     if pending.len() > PENDING {
         return refuse(
             "DisruptedPods map too big - too many evictions not confirmed by PDB controller",
+            "too many pending evictions not confirmed by PDB controller",
         );
     }
     if allowed == 0 {
-        return Err(refused(&format!(
-            "The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
-        )));
+        return Err(refused(&match explanation(&budget) {
+            Some(("SyncFailed", text)) => format!("{blocked} because it failed sync: {text}"),
+            _ if healthy <= desired => format!(
+                "The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+            ),
+            Some((reason, text)) => format!("{blocked} ({reason}): {text}"),
+            None => blocked,
+        }));
     }
     let old = budget.clone();
     fields::set(&mut budget, "/status/disruptionsAllowed", allowed - 1);
@@ -165,6 +194,15 @@ fn spend(call: &Call, item: &Item, mut budget: Value, pod: &Value) -> Result<Opt
         puts: vec![(item.key.clone(), document::encode(&budget), item.lease)],
         deletes: Vec::new(),
     }))
+}
+
+/// Reason and message with which the controller has forbidden disruptions.
+fn explanation(budget: &Value) -> Option<(&str, &str)> {
+    let mut conditions = fields::list(budget, "/status/conditions").iter();
+    let found =
+        conditions.find(|one| one["type"] == "DisruptionAllowed" && one["status"] == "False")?;
+    let message = fields::text(found, "/message");
+    (!message.is_empty()).then(|| (fields::text(found, "/reason"), message))
 }
 
 fn refused(cause: &str) -> Status {
