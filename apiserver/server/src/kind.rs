@@ -40,6 +40,26 @@ impl Kind {
         }
     }
 
+    /// `autoscaling/v1 Scale`, for decoding and patching. It has no path and no stored objects.
+    pub(crate) fn scale() -> &'static Self {
+        static SCALE: LazyLock<Kind> = LazyLock::new(|| {
+            let mut all = registry().resources().iter();
+            let found = all.find_map(|parent| Some((parent, parent.subresource("scale")?)));
+            let (parent, scale) = found.expect("built-in kinds have a scale");
+            let Gvk { group, version, kind } = scale.kind;
+            let ty = scale.ty.expect("a scale has a type");
+            Kind::built_in(&Resource {
+                group,
+                version,
+                kind,
+                ty,
+                subresources: Vec::new(),
+                ..parent.clone()
+            })
+        });
+        &SCALE
+    }
+
     pub(crate) fn ty(&self) -> Ty<'_> {
         match &self.custom {
             Some(custom) => custom.ty(),

@@ -54,7 +54,6 @@ pub(crate) fn of_changed(
 /// Assigns the fields that a create, update or patch has changed to its manager.
 pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
     match old {
-        Some(old) if *ctx.subresource == Subresource::Scale => scaled(ctx, old, new, manager),
         old if ctx.kind.has_conversion_webhook() => {
             let sent = &*new;
             let recorded = Versions::run(ctx.kind, |versions| {
@@ -78,26 +77,6 @@ pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value,
         }
         old => record(ctx.kind, ctx.subresource, old, new, manager),
     }
-}
-
-/// Assigns `spec.replicas` to the manager of a scale request, if the field has an owner. Such entries have no time.
-fn scaled(ctx: &Ctx<'_>, old: &Value, new: &mut Value, manager: &str) {
-    let replicas = "/fieldsV1/f:spec/f:replicas";
-    let owned = fields::list(old, PATH).iter().any(|entry| fields::find(entry, replicas).is_some());
-    if !owned {
-        fields::copy(new, old, PATH);
-        return;
-    }
-    record(ctx.kind, ctx.subresource, Some(old), new, manager);
-    let none = fields::integer(new, "/spec/replicas").unwrap_or(0) == 0;
-    let mut entries = fields::list(new, PATH).to_vec();
-    entries.retain(|entry| !none || fields::text(entry, "/subresource") != "scale");
-    for entry in &mut entries {
-        if fields::text(entry, "/subresource") == "scale" {
-            fields::remove(entry, "/time");
-        }
-    }
-    fields::set(new, PATH, entries);
 }
 
 /// Assigns changed fields to a manager, for any kind and subresource.

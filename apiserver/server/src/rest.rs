@@ -19,6 +19,7 @@ pub(crate) mod list_options;
 pub(crate) mod patch;
 pub(crate) mod predicate;
 pub(crate) mod review;
+mod scaled;
 pub(crate) mod subresource;
 pub(crate) mod unstored;
 pub(crate) mod update;

@@ -147,7 +147,7 @@ async fn admit(
         let why = "create not allowed while custom resource definition is terminating";
         return Err(Status::forbidden(resource.group, resource.plural, name, why));
     }
-    before::fill_metadata(object);
+    before::drop_system_metadata(object);
     before::unique_owners(call, object, false);
     // Fields that plugins and the strategy add have no owner: only the client's fields do.
     let mut entries = None;
@@ -162,6 +162,8 @@ async fn admit(
         None => {}
     }
     admission::mutate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
+    // After admission, so that no webhook or policy chooses the uid.
+    before::fill_metadata(object);
     ctx.kind.strategy.warnings_before_create(object).into_iter().for_each(|text| call.warn(text));
     Ok(entries)
 }

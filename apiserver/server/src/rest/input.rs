@@ -3,7 +3,7 @@
 use api::codec::{self, ContentType, Strictness, TypeMeta};
 use api::facts::{Gvk, Ty};
 use api::schema::Version;
-use api::status::{FieldError, Status};
+use api::status::{Details, FieldError, Status};
 use serde_json::Value;
 
 use super::Call;
@@ -11,14 +11,21 @@ use crate::audit;
 use crate::fields;
 use crate::kind::Kind;
 use crate::negotiate::content_type;
+use crate::request_info::Subresource;
 
-/// Decodes the body as an object of the path's kind and sets defaults.
+/// Kind of the document that a PUT or PATCH changes: that of the path, or its Scale.
+pub(crate) fn kind(call: &Call) -> &Kind {
+    if call.info.subresource == Subresource::Scale { Kind::scale() } else { &call.kind }
+}
+
+/// Decodes the body as an object of its [`kind`] and sets defaults.
 pub(crate) fn object(call: &Call, strictness: Strictness) -> Result<Value, Status> {
-    let mut object = match &call.kind.custom {
+    let kind = kind(call);
+    let mut object = match &kind.custom {
         Some(custom) => decode_custom(call, custom.version(), strictness)?,
-        None => decode(call, call.kind.ty(), call.kind.gvk(), strictness)?,
+        None => decode(call, kind.ty(), kind.gvk(), strictness)?,
     };
-    settle(&mut object, &call.kind)?;
+    settle(&mut object, kind)?;
     audit::request(&object);
     Ok(object)
 }
@@ -136,7 +143,22 @@ fn error_of_named_type(
 
 /// 415 with the media types that upstream names, also for custom resources, which have no protobuf.
 pub(crate) fn unsupported() -> Status {
-    let known = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
+    unknown_format("application/json, application/yaml, application/vnd.kubernetes.protobuf")
+}
+
+/// 415 for a patch. Upstream's router rejects those of built-in kinds, in fewer words.
+pub(crate) fn unsupported_patch(kind: &Kind) -> Status {
+    if !kind.is_built_in() {
+        return unknown_format(
+            "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml",
+        );
+    }
+    let mut status = Status::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
+    status.details = Some(Details::default());
+    status
+}
+
+fn unknown_format(known: &str) -> Status {
     let message = format!(
         "the body of the request was in an unknown format - accepted media types include: {known}"
     );

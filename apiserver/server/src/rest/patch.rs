@@ -6,7 +6,7 @@
 use api::codec::{self, ContentType, Strictness};
 use api::facts::{registry, split_api_version};
 use api::patch::{self, Apply, JsonPatch, strategic, text};
-use api::status::{Details, FieldError, Status};
+use api::status::{FieldError, Status};
 use http::header;
 use serde_json::{Map, Value};
 
@@ -15,6 +15,7 @@ use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, create, input};
 use crate::conversion::Versions;
 use crate::fields;
+use crate::kind::Kind;
 use crate::request_info::Subresource;
 
 /// Parsed patch.
@@ -31,6 +32,8 @@ enum Patch {
 
 struct Patcher<'a> {
     call: &'a Call,
+    /// Kind of the patched document.
+    kind: &'a Kind,
     options: &'a WriteOptions,
     manager: String,
     /// The patch or its error.
@@ -52,10 +55,7 @@ pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
         _ => apply,
     };
     if !known {
-        let text = "415: Unsupported Media Type";
-        let mut status = Status::new(415, "UnsupportedMediaType", text);
-        status.details = Some(Details::default());
-        return Err(status);
+        return Err(input::unsupported_patch(&call.kind));
     }
     let write = if apply { write_options::Write::Apply } else { write_options::Write::Patch };
     let options = WriteOptions::parse(&call.info.query, write)?;
@@ -63,7 +63,8 @@ pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
     let patch = read(call, media, options.strictness, &mut problems);
     crate::audit::request_body(&call.body);
     let manager = options.manager_or(call.user_agent());
-    let patcher = Patcher { call, options: &options, manager, patch, problems };
+    let patcher =
+        Patcher { call, kind: input::kind(call), options: &options, manager, patch, problems };
     let creates = apply && call.info.subresource.is_none();
     for _ in 0..update::ATTEMPTS {
         match update::run(call, &patcher, &options).await {
@@ -152,7 +153,7 @@ fn read_applied(call: &Call, problems: &mut Vec<String>) -> Result<Value, Status
         )));
     }
     let (api_version, kind) = (fields::text(&value, "/apiVersion"), fields::text(&value, "/kind"));
-    let gvk = call.kind.gvk();
+    let gvk = input::kind(call).gvk();
     if api_version != gvk.api_version() || kind != gvk.kind {
         let what = patch::printed_kind(api_version, kind);
         return Err(Status::bad_request(&format!("invalid object type: {what}")));
@@ -161,7 +162,7 @@ fn read_applied(call: &Call, problems: &mut Vec<String>) -> Result<Value, Status
 }
 
 /// Converts a patch error to a status.
-pub(super) fn refused(error: patch::Error) -> Status {
+fn refused(error: patch::Error) -> Status {
     let message = error.to_string();
     match error {
         patch::Error::BadRequest(_) => Status::bad_request(&message),
@@ -224,7 +225,7 @@ impl Patcher<'_> {
     fn patched(&self, current: Option<&Value>, versions: &Versions<'_>) -> Result<Value, Status> {
         let null = Value::Null;
         let live = current.unwrap_or(&null);
-        let ty = self.call.kind.ty();
+        let ty = self.kind.ty();
         let mut new = match self.patch.as_ref().map_err(Clone::clone)? {
             Patch::Json(patch) => {
                 let new = patch.apply(live).map_err(refused)?;
@@ -233,7 +234,7 @@ impl Patcher<'_> {
                 }
                 let quote = |new: &Value| {
                     let touched = text::through_pointers(patch.pointers());
-                    text::document(self.call.kind.is_built_in().then_some(ty), new, &touched)
+                    text::document(self.kind.is_built_in().then_some(ty), new, &touched)
                 };
                 self.decode(new, &quote)?
             }
@@ -241,7 +242,7 @@ impl Patcher<'_> {
                 let new = patch::merge::apply(live, patch);
                 let quote = |new: &Value| {
                     let touched = text::through_objects(live, patch);
-                    text::document(self.call.kind.is_built_in().then_some(ty), new, &touched)
+                    text::document(self.kind.is_built_in().then_some(ty), new, &touched)
                 };
                 self.decode(new, &quote)?
             }
@@ -269,7 +270,7 @@ impl Patcher<'_> {
 
     fn settle(&self, new: &mut Value) -> Result<(), Status> {
         let entries = fields::remove(new, "/metadata/managedFields");
-        input::settle(new, &self.call.kind)?;
+        input::settle(new, self.kind)?;
         if let Some(entries) = entries {
             fields::set(new, "/metadata/managedFields", entries);
         }
@@ -281,19 +282,19 @@ impl Patcher<'_> {
         new: Value,
         strictness: Strictness,
     ) -> Result<codec::Decoded, codec::Error> {
-        match &self.call.kind.custom {
+        match &self.kind.custom {
             Some(custom) => custom.version().decode_value(new, Vec::new(), strictness),
             None if matches!(fields::text(&new, "/apiVersion"), "" | "/") => Ok(unversioned(&new)),
-            None => codec::decode_value(self.call.kind.ty(), new, Vec::new(), strictness),
+            None => codec::decode_value(self.kind.ty(), new, Vec::new(), strictness),
         }
     }
 
     /// Decodes a patched document of the request's kind without a copy, if there is nothing to report about it.
     fn complete(&self, new: &mut Value) -> bool {
-        let is_complete = self.call.kind.is_built_in()
+        let is_complete = self.kind.is_built_in()
             && !matches!(fields::text(new, "/apiVersion"), "" | "/")
             && self.problems.is_empty()
-            && codec::complete_in_place(self.call.kind.ty(), new);
+            && codec::complete_in_place(self.kind.ty(), new);
         if is_complete {
             self.call.empty_lists.lock().clear();
         }
@@ -317,7 +318,7 @@ impl Patcher<'_> {
         let decoded = self.decode_value(new.clone(), strictness);
         let decoded = decoded.map_err(|error| unfit(&quote(&new), &error.to_string()))?;
         let unknown = match &self.patch {
-            Ok(Patch::Strategic(_)) => patch::unknown_fields(self.call.kind.ty(), &new),
+            Ok(Patch::Strategic(_)) => patch::unknown_fields(self.kind.ty(), &new),
             _ => decoded.warnings,
         };
         let problems: Vec<String> = self.problems.iter().cloned().chain(unknown).collect();
@@ -340,7 +341,7 @@ impl Patcher<'_> {
 
     /// Error for a document whose apiVersion or kind was changed.
     fn wrong_kind(&self, new: &Value) -> Option<String> {
-        if !self.call.kind.is_built_in() {
+        if !self.kind.is_built_in() {
             return None;
         }
         let meta = match new {
@@ -354,7 +355,7 @@ impl Patcher<'_> {
         // An empty group is not part of the version's name.
         let (api_version, kind) =
             (api_version.strip_prefix('/').unwrap_or(&api_version), kind.as_str());
-        let gvk = self.call.kind.gvk();
+        let gvk = self.kind.gvk();
         // A missing kind is that of the request.
         let kind = if kind.is_empty() { gvk.kind } else { kind };
         if kind == gvk.kind && (api_version.is_empty() || api_version == gvk.api_version()) {
@@ -392,15 +393,15 @@ impl Patcher<'_> {
             manager: &self.manager,
             subresource: subresource.as_str(),
             time: &now,
-            ty: call.kind.ty(),
-            api_version: &call.kind.resource.api_version(),
-            reset_fields: call.kind.reset_fields(subresource),
+            ty: self.kind.ty(),
+            api_version: &self.kind.resource.api_version(),
+            reset_fields: self.kind.reset_fields(subresource),
             force: self.options.force.unwrap_or(false),
             convert: versions,
         };
         let new = apply.apply(current, config).map_err(refused)?;
         let unconvertible = |why: &str| {
-            let (who, gvk) = (patch::printed_object(config), call.kind.gvk());
+            let (who, gvk) = (patch::printed_object(config), self.kind.gvk());
             let kind = patch::printed_kind(&gvk.api_version(), gvk.kind);
             let text = format!(
                 "failed to convert new object ({who}) to proper version: unable to convert \
@@ -408,10 +409,10 @@ impl Patcher<'_> {
             );
             Status::new(500, "", &text)
         };
-        let decoded = if let Some(custom) = &call.kind.custom {
+        let decoded = if let Some(custom) = &self.kind.custom {
             custom.version().decode_applied(new)
         } else {
-            patch::convertible(call.kind.ty(), &new).map_err(|why| unconvertible(&why))?;
+            patch::convertible(self.kind.ty(), &new).map_err(|why| unconvertible(&why))?;
             self.decode_value(new, Strictness::Ignore)
         };
         let decoded = decoded.map_err(|error| unconvertible(&error.to_string()))?;
@@ -485,6 +486,6 @@ fn creation(call: &Call) -> crate::access::Attributes<'_> {
 }
 
 /// 422 that quotes an undecodable document.
-pub(super) fn unfit(document: &str, why: &str) -> Status {
+fn unfit(document: &str, why: &str) -> Status {
     Status::invalid("", "", "", vec![FieldError::invalid("patch", document, why)])
 }

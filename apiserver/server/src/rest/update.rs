@@ -7,12 +7,13 @@ use serde_json::Value;
 use super::attempts::Attempts;
 use super::commit::{self, Committed, With, Write};
 use super::write_options::{self, WriteOptions};
-use super::{Answer, Call, before, create, input};
+use super::{Answer, Call, before, create, input, scaled};
 use crate::access::Attributes;
 use crate::admission::{self, Operation, Review};
 use crate::conversion::Versions;
 use crate::document;
 use crate::fields;
+use crate::kind::Kind;
 use crate::managers;
 use crate::request_info::Subresource;
 use crate::storage::Item;
@@ -127,6 +128,7 @@ pub(crate) async fn run(
         let item = call.read(&key, attempts.is_retry()).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let is_apart = transform.leaves_managed_fields(ctx.subresource)
+            && *ctx.subresource != Subresource::Scale
             && managers::may_be_apart(call, ctx.dry_run);
         let (object, entries) = match is_apart {
             true => {
@@ -169,6 +171,11 @@ async fn change(
     if let Some(replacement) = transform.replacement() {
         check_precondition(call, replacement, old, "uid", ctx.dry_run)?;
     }
+    if *ctx.subresource == Subresource::Scale {
+        let new = Box::pin(rescale(call, ctx, old, transform)).await?;
+        let is_fresh = matches!(check_revision(&new, old, transform)?, Fresh::Yes);
+        return Ok(is_fresh.then_some((new, None)));
+    }
     let mut new = match Versions::run(ctx.kind, |versions| transform.apply(old, versions)).await? {
         // An error may quote the whole object.
         Err(_) if current.entries != Entries::InObject => {
@@ -180,7 +187,9 @@ async fn change(
     if let Fresh::No = check_revision(&new, old, transform)? {
         return Ok(None);
     }
-    before::unique_owners(call, &mut new, transform.replacement().is_none());
+    if transform.replacement().is_some() {
+        before::unique_owners(call, &mut new, false);
+    }
     let mut entries = None;
     match (transform.manager(), current.entries) {
         (Some(manager), Entries::Apart(before)) => {
@@ -192,6 +201,34 @@ async fn change(
         (None, _) => managers::keep_times(&mut new, old),
     }
     Ok(Some((new, entries)))
+}
+
+/// Applies the transform and mutating admission to the Scale of an object; returns the object.
+async fn rescale(
+    call: &Call,
+    ctx: &Ctx<'_>,
+    old: &Value,
+    transform: &dyn Transform,
+) -> Result<Value, Status> {
+    let before = scaled::before_update(call, old)?;
+    let mut scale = transform.apply(&before, &Versions::new(Kind::scale()))?;
+    if let Some(manager) = transform.manager() {
+        managers::record(Kind::scale(), ctx.subresource, Some(&before), &mut scale, manager);
+    }
+    admission::mutate(call, Operation::Update, Some(&mut scale), Some(&before), ctx.dry_run)
+        .await?;
+    before::unique_owners(call, &mut scale, transform.replacement().is_none());
+    scaled::updated(call, old, &scale)
+}
+
+/// Runs validating admission, which sees the Scales in a write to `scale`.
+async fn admit(call: &Call, new: &Value, old: &Value, dry_run: bool) -> Result<(), Status> {
+    let scales = match call.info.subresource {
+        Subresource::Scale => Some((scaled::reviewed(call, new)?, scaled::reviewed(call, old)?)),
+        _ => None,
+    };
+    let (new, old) = scales.as_ref().map_or((new, old), |(new, old)| (new, old));
+    admission::validate(call, Operation::Update, Some(new), Some(old), dry_run).await
 }
 
 /// One attempt; `None` after a conflict that may be retried.
@@ -211,6 +248,7 @@ async fn once(
     if *ctx.subresource != Subresource::Scale {
         admission::mutate(call, Operation::Update, Some(&mut new), Some(old), dry_run).await?;
     }
+    before::unique_owners(call, &mut new, true);
     before::update(ctx, &mut new, old)?;
     before::validate(call, ctx, &new, Some(old)).await?;
     ctx.kind.strategy.complete(&mut new);
@@ -218,7 +256,7 @@ async fn once(
         // Only responses to dry runs have it.
         fields::remove(&mut new, "/metadata/selfLink");
     }
-    admission::validate(call, Operation::Update, Some(&new), Some(old), dry_run).await?;
+    admit(call, &new, old, dry_run).await?;
     let review = Review::new(call, Operation::Update, Some(old), dry_run);
     document::set_revision(&mut new, item.revision);
     let gone = goes(ctx, &new);
@@ -352,8 +390,7 @@ pub(crate) fn check_precondition(
 
 /// Rejects an object without a resourceVersion if its kind needs one.
 fn require_revision(call: &Call, new: &Value) -> Result<(), Status> {
-    let is_optional = call.kind.strategy.rules().unconditional_update
-        || call.info.subresource == Subresource::Scale;
+    let is_optional = call.kind.strategy.rules().unconditional_update;
     if is_optional || !matches!(fields::text(new, "/metadata/resourceVersion"), "" | "0") {
         return Ok(());
     }

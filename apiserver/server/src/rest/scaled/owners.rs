@@ -1,7 +1,8 @@
-//! Converts managed fields between an object and its scale. A scale stores none of its own: an apply to it changes
+//! Converts managed fields between an object and its scale. A scale stores none of its own: a write to it changes
 //! the object's.
 
 use serde_json::{Value, json};
+use std::collections::HashMap;
 
 use crate::fields;
 
@@ -15,15 +16,9 @@ pub(super) fn field_set_path(path: &str) -> String {
 }
 
 /// Managers of an object's replicas, as managed fields of its scale.
-pub(super) fn of_scale(
-    object: &Value,
-    replicas: &str,
-    api_version: &str,
-    scale_version: &str,
-) -> Vec<Value> {
-    let entries = fields::list(object, PATH).iter();
-    entries
-        .filter(|entry| fields::text(entry, "/apiVersion") == api_version && owns(entry, replicas))
+pub(super) fn of_scale(object: &Value, replicas: &str, scale_version: &str) -> Vec<Value> {
+    entries(object)
+        .filter(|entry| owns(entry, replicas))
         .map(|entry| {
             let mut entry = entry.clone();
             fields::set(&mut entry, "/apiVersion", scale_version);
@@ -33,7 +28,7 @@ pub(super) fn of_scale(
         .collect()
 }
 
-/// Managed fields of an object after an apply to its scale, sorted.
+/// Managed fields of an object after a write to its scale, sorted.
 pub(super) fn of_object(
     object: &Value,
     replicas: &str,
@@ -43,9 +38,9 @@ pub(super) fn of_object(
     let mut left: Vec<&Value> =
         fields::list(scale, PATH).iter().filter(|entry| owns(entry, SCALE_REPLICAS)).collect();
     let mut all = Vec::new();
-    for entry in fields::list(object, PATH) {
+    for entry in entries(object) {
         let mut entry = entry.clone();
-        if owns(&entry, replicas) && fields::text(&entry, "/apiVersion") == api_version {
+        if owns(&entry, replicas) {
             match left.iter().position(|other| identity(other) == identity(&entry)) {
                 Some(at) => drop(left.swap_remove(at)),
                 None => lose(&mut entry, replicas),
@@ -67,6 +62,13 @@ pub(super) fn of_object(
     let order = ["/operation", "/time", "/manager", "/apiVersion", "/subresource"];
     all.sort_by_cached_key(|entry| order.map(|path| text(entry, path)));
     all
+}
+
+/// Managed fields of an object. Of two entries with one identity, the later one counts.
+fn entries(object: &Value) -> impl Iterator<Item = &Value> {
+    let all = fields::list(object, PATH);
+    let last: HashMap<_, _> = all.iter().map(identity).zip(0..).collect();
+    (0..all.len()).filter(move |at| last.get(&identity(&all[*at])) == Some(at)).map(|at| &all[at])
 }
 
 fn owns(entry: &Value, replicas: &str) -> bool {
@@ -116,8 +118,10 @@ mod tests {
             entry("one", "Apply", "apps/v1", json!({"f:replicas": {}, "f:paused": {}})),
             entry("two", "Apply", "apps/v1", json!({"f:paused": {}})),
             entry("old", "Update", "apps/v1beta1", json!({"f:replicas": {}}))]}});
-        let shown = of_scale(&object, SCALE_REPLICAS, "apps/v1", "autoscaling/v1");
-        assert_eq!(shown, [entry("one", "Apply", "autoscaling/v1", json!({"f:replicas": {}}))]);
+        let shown = of_scale(&object, SCALE_REPLICAS, "autoscaling/v1");
+        let owner =
+            |name, operation| entry(name, operation, "autoscaling/v1", json!({"f:replicas": {}}));
+        assert_eq!(shown, [owner("one", "Apply"), owner("old", "Update")]);
     }
 
     #[test]
@@ -139,7 +143,7 @@ mod tests {
         let object = json!({"metadata": {"managedFields": [
             entry("one", "Apply", "apps/v1", json!({"f:replicas": {}, "f:paused": {}}))]}});
         let scale = json!({"metadata": {"managedFields":
-            of_scale(&object, SCALE_REPLICAS, "apps/v1", "autoscaling/v1")}});
+            of_scale(&object, SCALE_REPLICAS, "autoscaling/v1")}});
         assert_eq!(
             of_object(&object, SCALE_REPLICAS, &scale, "apps/v1"),
             fields::list(&object, PATH)
