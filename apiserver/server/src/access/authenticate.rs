@@ -25,9 +25,8 @@ use super::tokens::Tokens;
 use crate::error::Error;
 use crate::identity::UserInfo;
 use crate::storage;
+use crate::streaming::websocket::TOKEN_PROTOCOL;
 
-/// Prefix of the WebSocket subprotocol that carries a bearer token.
-const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 /// Warning for an Authorization header with extra blanks.
 pub(crate) const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
 
