@@ -109,9 +109,9 @@ fn import_auth(reader: &Reader, batch: &mut Batch) -> io::Result<()> {
     })
 }
 
-/// Creates an empty state, unless the directory exists.
+/// Creates an empty state, unless the directory has files.
 pub(crate) fn empty_state(root: &Path) -> io::Result<Disk> {
-    if root.exists() {
+    if root.read_dir().is_ok_and(|mut files| files.next().is_some()) {
         return Err(io::Error::new(
             io::ErrorKind::AlreadyExists,
             "data directory already holds a state",
