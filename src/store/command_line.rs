@@ -142,7 +142,7 @@ pub(crate) struct Prepared {
     /// Whether only etcd's version was requested.
     pub(crate) wants_version: bool,
     /// Warnings to log.
-    pub(crate) warnings: Vec<&'static str>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Prepared {
@@ -186,7 +186,6 @@ pub(crate) fn prepare(mut args: Vec<OsString>) -> Result<Prepared> {
         args.extend(log_defaults(uses_environment).map(OsString::from));
     }
     warnings.extend(given.iter().filter_map(warning));
-    let warnings = warnings.into_iter().map(|text| &*text.leak()).collect();
     args.extend(clean(flags)?.into_iter().map(OsString::from));
     Ok(Prepared { uses_environment, warnings, ..Prepared::plain(args) })
 }
