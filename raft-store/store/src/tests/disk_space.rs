@@ -160,7 +160,9 @@ async fn a_leader_that_cannot_write_its_log_is_replaced_and_catches_up_later() {
     let cluster = cluster_with_short_disks(0).await;
     let full = cluster.handle(cluster.leader().await).clone();
     let other = cluster.handle(cluster.follower().await).clone();
-    let are_connected = || other.consensus().connected_for(full.id()).is_some();
+    // The first contact with a peer is written to the log.
+    let is_connected = |id| id == full.id() || full.consensus().connected_for(id).is_some();
+    let are_connected = || (0..3).all(|at| is_connected(cluster.handle(at).id()));
     wait_until("the members are connected", are_connected).await;
     full.inner.config.faults.fill_disk(true);
     // The leader finds out when it has an entry to write.
