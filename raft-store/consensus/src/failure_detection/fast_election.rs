@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use openraft::{async_runtime::watch::WatchReceiver, raft::TransferLeaderRequest};
+use openraft::{Instant as _, async_runtime::watch::WatchReceiver, raft::TransferLeaderRequest};
 use proto::peer as pb;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -97,8 +97,13 @@ impl FastElections {
     }
 
     /// The election timeout has passed: ends the lease on the leader, if one is known, and requests pre-votes.
-    pub(super) async fn time_out(&self, leader: Option<u64>) {
+    pub(super) async fn time_out(&self, leader: Option<u64>, limit: Duration) {
         let (raft, (vote, _)) = (&self.replica.raft, self.vote_and_log());
+        // The core may have just voted: metrics lag while the vote is being saved.
+        let voted = raft.with_raft_state(openraft::RaftState::vote_last_modified).await;
+        if voted.ok().flatten().is_some_and(|at| at.elapsed() < limit) {
+            return;
+        }
         // A transfer to another member only ends the lease.
         if let Some(leader) = leader.filter(|leader| *leader == vote.leader_id.voted_for) {
             let request = TransferLeaderRequest::new(vote, leader, None);

@@ -17,6 +17,8 @@ const MIN_STALL: Duration = Duration::from_millis(15);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(60);
 /// Delay before the same leader is investigated again.
 const INVESTIGATION_DELAY: Duration = Duration::from_millis(100);
+/// Terms in a row without a leader that each lengthen the next election.
+const MAX_UNDECIDED_TERMS: u32 = 4;
 
 /// Replaces leaders that are silent.
 pub(crate) struct SilentLeaderDetector {
@@ -107,11 +109,17 @@ impl SilentLeaderDetector {
             return;
         }
         let mut leadership = self.replica.watch_leadership();
-        let mut undecided_term = None;
+        let mut led_term = self.replica.leadership().term;
         loop {
             self.wait_while_leading().await;
             let now = *leadership.borrow_and_update();
-            let limit = self.election_timeout();
+            if now.leader.is_some() {
+                led_term = now.term;
+            }
+            // Delays protect a leader, but don't prolong the time without one. Undecided terms do: votes may be slow.
+            let undecided = u32::try_from(now.term.saturating_sub(led_term)).unwrap_or(u32::MAX);
+            let limit = DEFAULT_ELECTION * undecided.clamp(1, MAX_UNDECIDED_TERMS)
+                + self.peers.links.round_trip() * 4;
             let percent = 100 + u32::try_from(stdx::simulated::random() % 50).unwrap_or(0);
             match timeout(limit * percent / 100, leadership.changed()).await {
                 Ok(Ok(())) => continue,
@@ -122,13 +130,7 @@ impl SilentLeaderDetector {
             if !is_lost || now.leader == Some(self.replica.id) {
                 continue;
             }
-            // Terms in a row without a leader: votes may take longer than the timeout.
-            if now.leader.is_none()
-                && undecided_term.replace(now.term).is_some_and(|term| term + 1 == now.term)
-            {
-                self.election_timeout.back_off(limit);
-            }
-            self.elections.time_out(now.leader).await;
+            self.elections.time_out(now.leader, limit).await;
         }
     }
 

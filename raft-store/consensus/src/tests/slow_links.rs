@@ -189,3 +189,19 @@ async fn a_leader_on_the_same_segment_is_replaced_in_a_fraction_of_a_second() {
         assert_eq!(follower.applied_term(), term + 1, "power: {has_power}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn earlier_delays_do_not_prolong_an_undecided_election() {
+    let _simulated = stdx::simulated::begin(1);
+    let cluster = Cluster::start(MS(0)).await;
+    cluster.stall_leader(MS(400), true);
+    sleep(MS(1000)).await;
+    let term = cluster.term();
+    // Each follower votes for itself.
+    for member in cluster.members.iter().filter(|member| !member.is_leader()) {
+        member.components.replica.raft.trigger().elect(false).await.unwrap();
+    }
+    let follower = cluster.stall_leader(MS(600_000), false);
+    sleep(MS(2000)).await;
+    assert!(follower.applied_term() > term + 1);
+}
