@@ -25,7 +25,7 @@ fn master(settings: &Settings, authority: &Authority) {
     write_secret(&file("ca.key"), authority.key_pem().as_bytes()).expect("a writable directory");
     let contents = Contents {
         cluster: CLUSTER.into(),
-        servers: vec!["https://10.0.0.1:6443".parse().expect("a URL")],
+        servers: vec!["https://127.0.0.1:0".parse().expect("a URL")],
         user: "nobody".into(),
         ca_pem: authority.cert_pem().into(),
         ..Contents::default()
@@ -76,4 +76,30 @@ async fn a_missing_kubeconfig_is_named_without_a_bootstrap_kubeconfig() {
     let settings = Settings { bootstrap_kubeconfig: None, ..settings };
     let error = Certificates::new(settings).prepare().await.expect_err("nothing to begin with");
     assert!(format!("{error:#}").contains("kubelet.conf is missing"), "{error:#}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_an_expired_certificate_starts_without_a_master() {
+    let (_folder, settings) = settings();
+    let settings = Settings { proxy_kubeconfig: None, ..settings };
+    let authority = Authority::create("authority").expect("an authority");
+    master(&settings, &authority);
+    std::fs::remove_file(settings.cert_dir.join("ca.key")).expect("a key");
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut params = rcgen::CertificateParams::default();
+    params.not_after = rcgen::date_time_ymd(2000, 1, 1);
+    let expired = params.self_signed(&key).expect("a certificate").pem();
+    let contents = Contents {
+        cluster: CLUSTER.into(),
+        servers: vec!["https://127.0.0.1:0".parse().expect("a URL")],
+        user: "node".into(),
+        ca_pem: authority.cert_pem().into(),
+        identity: Some((expired, key.serialize_pem())),
+        token: None,
+    };
+    contents.write(&settings.kubeconfig).expect("a writable directory");
+    let certificates = Certificates::new(settings.clone());
+    let prepared = tokio::time::timeout(stdx::wait::WAIT_TIMEOUT, certificates.prepare()).await;
+    prepared.expect("no wait for a master").expect("a start");
+    assert_eq!(certificates.state_of(&settings.kubeconfig).expect("a state"), State::Missing);
 }

@@ -35,6 +35,7 @@ pub(crate) struct Monitor {
 
 impl Monitor {
     /// Subscribes to the changes that are not made through `own`.
+    #[expect(deprecated, reason = "its replacement is unsafe; the socket owns its descriptor")]
     pub(crate) fn open(own: &Netfilter, table: &str) -> Result<Self, Error> {
         let failed = |source| Error::Netlink { action: "watch the rule set".into(), source };
         let mut address = SocketAddr::new(0, 0);
