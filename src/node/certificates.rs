@@ -303,7 +303,12 @@ impl Certificates {
         if kubeconfig.exists() && self.state_of(&recovery)? != State::Missing {
             match self.request_client(&recovery).await {
                 Err(error) if is_refusal(&error) => {
-                    tracing::warn!(error = format!("{error:#}"), "recovery certificate rejected");
+                    tracing::warn!(
+                        error = format!("{error:#}"),
+                        "recovery certificate rejected: probably Node {} was deleted, which revoked its recovery \
+                         certificate",
+                        self.settings.name
+                    );
                 }
                 outcome => return outcome,
             }

@@ -121,7 +121,7 @@ pub(crate) async fn run(server: Arc<Server>) {
 
 /// Keeps this replica registered; revokes its lease at shutdown.
 async fn keep_registered(server: Arc<Server>) {
-    let shutdown = server.shutdown.clone();
+    let shutdown = server.withdrawn.clone();
     let lease = Mutex::new(None);
     let mut failures = stdx::FailureLog::new("registration of this API server");
     while !shutdown.is_triggered() {

@@ -99,8 +99,8 @@ pub(crate) struct Rules {
     pub has_unsafe_deletion: bool,
     /// New objects keep the status in the request.
     pub keeps_status: bool,
-    /// Seconds after which objects expire.
-    pub ttl: Option<i64>,
+    /// Objects are deleted after `--event-ttl`.
+    pub expires: bool,
     /// Fields that a write to `status` leaves unchanged, so that its manager never owns them.
     pub status_reset_fields: ResetFields,
     /// Metadata that a write to `status` leaves unchanged if the reset fields include metadata.
@@ -165,7 +165,7 @@ impl Rules {
         propagation: Propagation::Background,
         has_unsafe_deletion: true,
         keeps_status: false,
-        ttl: None,
+        expires: false,
         indexed_field: None,
         status_reset_fields: ResetFields::Spec,
         status_kept_metadata: &[

@@ -15,6 +15,7 @@ mod managed_fields;
 mod policies;
 mod races;
 mod selectors;
+mod settings;
 mod signers;
 mod webhooks;
 

@@ -93,6 +93,7 @@ async fn node_joins_with_a_token_and_renews_its_certificates() -> Result<()> {
     cluster.host("kill", NODE).await?;
     client.request(Method::DELETE, &format!("/api/v1/nodes/{NODE}"), None).await?;
 
+    until_names_are_reserved(&client, cluster.masters().len()).await;
     let token = create_token(&cluster).await?;
     let found = discover(&cluster, &token).await?;
     let home: PathBuf = cluster.dir().join("joined");
@@ -155,6 +156,17 @@ async fn node_joins_with_a_token_and_renews_its_certificates() -> Result<()> {
     std::fs::write(home.join("kubelet.conf"), expired)?;
     check_revocation(&client, &args, &home).await?;
     cluster.stop().await
+}
+
+/// Waits until every master has published the names in its serving certificate.
+async fn until_names_are_reserved(client: &Client, masters: usize) {
+    until("the names of all masters are reserved", || async {
+        let path = "/api/v1/namespaces/kube-public/configmaps/apiserver-names";
+        let names =
+            client.request(Method::GET, path, None).await.unwrap_or_default()["data"].to_string();
+        (1..=masters).all(|number| names.contains(&format!("master-{number}")))
+    })
+    .await;
 }
 
 /// Kills a node and waits until its certificates have expired.

@@ -280,10 +280,12 @@ fn lease(node: &str, wanted: &Attributes<'_>) -> Decision {
 }
 
 fn csi_node(node: &str, wanted: &Attributes<'_>) -> Decision {
-    let text = if !matches!(wanted.verb, "get" | "create" | "update" | "patch" | "delete") {
-        "can only get, create, update, patch, or delete a CSINode"
+    let text = if wanted.subresource == "status" {
+        "CSINode status access requires CSIVolumeHealth feature"
     } else if !wanted.subresource.is_empty() {
         "cannot authorize CSINode subresources"
+    } else if !matches!(wanted.verb, "get" | "create" | "update" | "patch" | "delete") {
+        "can only get, create, update, patch, or delete a CSINode"
     } else if wanted.verb != "create" && wanted.name != node {
         "can only access CSINode with the same name as the requesting node"
     } else {

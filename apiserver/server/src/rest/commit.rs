@@ -176,8 +176,8 @@ async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Res
 
 /// Store lease of an object: kinds with a TTL get one at creation and keep it.
 async fn store_lease(call: &Call, ctx: &Ctx<'_>, old: Option<&Item>) -> Result<i64, Status> {
-    match ctx.kind.strategy.rules().ttl {
-        Some(seconds) if old.is_none() && !ctx.dry_run => {
+    match i64::from(call.server.config.event_ttl_seconds) {
+        seconds @ 1.. if ctx.kind.strategy.rules().expires && old.is_none() && !ctx.dry_run => {
             Ok(call.server.storage.lease(seconds).await?)
         }
         _ => Ok(old.map_or(0, |item| item.lease)),

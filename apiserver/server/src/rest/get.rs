@@ -22,10 +22,10 @@ pub(crate) async fn read(call: &Call) -> Result<Item, Status> {
         return Err(Status::bad_request(why));
     }
     let text = call.info.query.text("resourceVersion");
-    let wanted = revision(text).map_err(|text| match call.kind.strategy.rules().ttl {
+    let wanted = revision(text).map_err(|text| match call.kind.strategy.rules().expires {
         // Upstream reads objects that expire without its cache.
-        Some(_) => Status::bad_request(&format!("invalid resource version: {text}")),
-        None => Status::new(500, "", &text),
+        true => Status::bad_request(&format!("invalid resource version: {text}")),
+        false => Status::new(500, "", &text),
     })?;
     let key = call.key(call.namespace(), &call.info.name);
     let found = if text.is_empty() {

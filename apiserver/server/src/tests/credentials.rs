@@ -2,8 +2,6 @@
 
 mod impersonation;
 mod nodes;
-#[path = "settings.rs"]
-mod settings;
 mod tokens;
 
 use super::*;

@@ -108,7 +108,7 @@ async fn create(
         Err(why) => return Ok(Err(why)),
     };
     let found = lookup::object(review.call, "", "nodes", "", node).await?;
-    let Some(found) = found else { return Err(Status::not_found("", "nodes", node)) };
+    let Some(found) = found else { return Err(Status::not_found("", "node", node)) };
     let (given, real) = (fields::text(owner, "/uid"), fields::text(&found, "/metadata/uid"));
     if given != real {
         return Ok(Err(format!("node {node} UID mismatch: expected {given} got {real}")));

@@ -3,6 +3,7 @@
 
 use api::status::Status;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::is_granted;
 use crate::admission::{Review, lookup};
@@ -24,8 +25,7 @@ pub(super) async fn check(
         return refuse("node requested token with a pod binding without a uid");
     }
     let namespace = review.call.namespace();
-    let pod = lookup::object(review.call, "", "pods", namespace, bound("name")).await?;
-    let Some(pod) = pod else { return Err(Status::not_found("", "pods", bound("name"))) };
+    let pod = existing(review, "", "pod", namespace, bound("name")).await?;
     if fields::text(&pod, "/metadata/uid") != bound("uid") {
         return Ok(Err(format!(
             "the UID in the bound object reference ({}) does not match the UID in record. The object \
@@ -43,10 +43,22 @@ pub(super) async fn check(
         _ => return refuse("node may only request 0 or 1 audiences"),
     };
     let (verb, account) = ("request-serviceaccounts-token-audience", &review.call.info.name);
-    if projects_token(&pod, audience)
-        || has_driver_for(review, &pod, audience).await?
-        || is_granted(review, verb, audience, account).await
-    {
+    if projects_token(&pod, audience) {
+        return Ok(Ok(()));
+    }
+    let mut missing = None;
+    for volume in fields::list(&pod, "/spec/volumes") {
+        match has_driver_for(review, &pod, volume, audience).await {
+            Ok(true) => return Ok(Ok(())),
+            Ok(false) => {}
+            Err(status) if status.code == 404 => missing = missing.or(Some(status.message)),
+            Err(status) => return Err(status),
+        }
+    }
+    if let Some(why) = missing {
+        return refuse(&format!("error validating audience {audience:?}: {why}"));
+    }
+    if is_granted(review, verb, audience, account).await {
         return Ok(Ok(()));
     }
     let user = &review.call.user.name;
@@ -61,36 +73,43 @@ fn projects_token(pod: &Value, audience: &str) -> bool {
     tokens.any(|token| fields::text(token, "/audience") == audience)
 }
 
-/// Whether the CSI driver of one of the Pod's volumes wants tokens for the audience.
-async fn has_driver_for(review: &Review<'_>, pod: &Value, audience: &str) -> Result<bool, Status> {
-    let namespace = review.call.namespace();
-    for volume in fields::list(pod, "/spec/volumes") {
-        let mut driver = fields::text(volume, "/csi/driver").to_owned();
-        let claim = match fields::has(volume, "/ephemeral") {
-            true => format!("{}-{}", api::meta::name(pod), fields::text(volume, "/name")),
-            false => fields::text(volume, "/persistentVolumeClaim/claimName").to_owned(),
-        };
-        if !claim.is_empty() {
-            let call = review.call;
-            let claim =
-                lookup::object(call, "", "persistentvolumeclaims", namespace, &claim).await?;
-            let name = claim.map(|claim| fields::text(&claim, "/spec/volumeName").to_owned());
-            let name = name.unwrap_or_default();
-            let found = lookup::object(call, "", "persistentvolumes", "", &name).await?;
-            driver = found
-                .map(|found| fields::text(&found, "/spec/csi/driver").to_owned())
-                .unwrap_or_default();
-        }
-        if driver.is_empty() {
-            continue;
-        }
-        let driver =
-            lookup::object(review.call, "storage.k8s.io", "csidrivers", "", &driver).await?;
-        let driver = driver.unwrap_or_default();
-        let mut requests = fields::list(&driver, "/spec/tokenRequests").iter();
-        if requests.any(|request| fields::text(request, "/audience") == audience) {
-            return Ok(true);
-        }
+/// Whether the CSI driver of a volume of the Pod wants tokens for the audience.
+async fn has_driver_for(
+    review: &Review<'_>,
+    pod: &Value,
+    volume: &Value,
+    audience: &str,
+) -> Result<bool, Status> {
+    let mut driver = fields::text(volume, "/csi/driver").to_owned();
+    let claim = match fields::has(volume, "/ephemeral") {
+        true => format!("{}-{}", api::meta::name(pod), fields::text(volume, "/name")),
+        false => fields::text(volume, "/persistentVolumeClaim/claimName").to_owned(),
+    };
+    if !claim.is_empty() {
+        let claim =
+            existing(review, "", "persistentvolumeclaim", review.call.namespace(), &claim).await?;
+        let bound =
+            existing(review, "", "persistentvolume", "", fields::text(&claim, "/spec/volumeName"))
+                .await?;
+        fields::text(&bound, "/spec/csi/driver").clone_into(&mut driver);
     }
-    Ok(false)
+    if driver.is_empty() {
+        return Ok(false);
+    }
+    let driver = existing(review, "storage.k8s.io", "csidriver", "", &driver).await?;
+    let mut requests = fields::list(&driver, "/spec/tokenRequests").iter();
+    Ok(requests.any(|request| fields::text(request, "/audience") == audience))
+}
+
+/// Reads an object; 404 with the singular name of its resource, as from upstream's listers.
+async fn existing(
+    review: &Review<'_>,
+    group: &str,
+    singular: &str,
+    namespace: &str,
+    name: &str,
+) -> Result<Arc<Value>, Status> {
+    let found =
+        lookup::object(review.call, group, &format!("{singular}s"), namespace, name).await?;
+    found.ok_or_else(|| Status::not_found(group, singular, name))
 }

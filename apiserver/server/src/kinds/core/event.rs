@@ -11,7 +11,7 @@ pub(crate) const STRATEGY: &dyn Strategy = &Plain(RULES);
 /// Rules in both groups.
 pub(crate) const RULES: Rules = Rules {
     create_on_update: true,
-    ttl: Some(3600),
+    expires: true,
     propagation: Propagation::Ignored,
     selectable_fields: &[
         "involvedObject.kind",
