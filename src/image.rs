@@ -103,6 +103,10 @@ pub(crate) struct NodeArgs {
     /// Directory of the credential provider plugins' binaries.
     #[arg(long, value_name = "DIR")]
     image_credential_provider_bin_dir: Option<PathBuf>,
+    /// Let other nodes resolve tags while a registry is down, and get private layers from them. A
+    /// compromised node can then choose the images of this one.
+    #[arg(long)]
+    image_trust_nodes: bool,
 }
 
 impl NodeArgs {
@@ -120,6 +124,7 @@ impl NodeArgs {
         Ok(agent::ImageConfig {
             gc_high_percent: high,
             gc_low_percent: low,
+            trusts_nodes: self.image_trust_nodes,
             provider_config: self.image_credential_provider_config.clone(),
             provider_bin_dir: self.image_credential_provider_bin_dir.clone(),
             ..config

@@ -104,6 +104,8 @@ pub struct ImageConfig {
     /// Kubeconfig with the node's client certificate. Without it, images are not pulled from other
     /// nodes.
     pub identity: Option<PathBuf>,
+    /// Whether other nodes may resolve names and get proofs of credentials.
+    pub trusts_nodes: bool,
     /// Directory of archives that are imported when they appear.
     pub archives: PathBuf,
     /// Disk usage in percent at which garbage collection of images begins.
@@ -125,6 +127,7 @@ impl ImageConfig {
             provider_config: None,
             provider_bin_dir: None,
             identity: None,
+            trusts_nodes: false,
             archives: dir.join("images"),
             gc_high_percent: 85,
             gc_low_percent: 80,

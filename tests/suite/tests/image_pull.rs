@@ -248,3 +248,61 @@ async fn mirror_serves_images_while_the_registry_is_down() -> Result<()> {
     assert_eq!(std::fs::read_to_string(node.file("tool", "text")?)?, "from the mirror");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_layer_is_restored_by_a_pull() -> Result<()> {
+    let node = Node::new()?;
+    let registry =
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
+    registry.put("app", Some("1"), &small("restored")?)?;
+    let name = format!("{}/app:1", registry.address);
+    node.pull(&name, None).await?;
+    std::fs::remove_dir_all(node.dir.path().join("images/layers"))?;
+    node.pull(&name, None).await?;
+    assert_eq!(std::fs::read_to_string(node.file(&name, "text")?)?, "restored");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn digests_of_a_private_image_give_no_access_to_its_stored_content() -> Result<()> {
+    let node = Node::new()?;
+    let registry =
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
+    let pull = async |repository: &str, image: &Image, key: &str| {
+        registry.put(repository, Some("1"), image)?;
+        let image = format!("{}/{repository}:1", registry.address);
+        anyhow::Ok(
+            node.store.pull(Pull { image, keys: vec![key.into()], ..Pull::default() }).await?,
+        )
+    };
+    let private = small("private")?;
+    pull("private", &private, "secret:owner").await?;
+    let (mut no_config, mut no_layer) = (private.clone(), private.clone());
+    no_config.blobs.remove(0);
+    no_layer.blobs.remove(1);
+    let no_manifest = index(&[(architecture(), &private)]);
+    for (repository, image) in [("a", &no_manifest), ("b", &no_config), ("c", &no_layer)] {
+        let error = pull(repository, image, "secret:other").await.err().context(repository)?;
+        assert!(format!("{error:#}").contains("not found"), "{error:#}");
+    }
+    // The owner needs no download, and a repository that has all content gives access.
+    pull("d", &no_layer, "secret:owner").await?;
+    pull("copy", &private, "secret:other").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_pulled_with_credentials_of_the_node_is_not_public_for_other_nodes() -> Result<()> {
+    let node = Node::new()?;
+    let registry =
+        Registry::start(&node.dir.path().join("registry"), LOOPBACK, &Access::default()).await?;
+    for (name, credential) in [("public", None), ("private", Some(("me", "secret")))] {
+        registry.put(name, Some("latest"), &small(name)?)?;
+        let repository = format!("{}/{name}", registry.address);
+        let image = node.pull(&repository, credential).await?;
+        assert!(image.allows(&repository, &[]), "all Pods of this node may use it");
+        let blob = node.store.shared_blob(&repository, &image.id).context("a blob")?;
+        assert_eq!(blob.keys.contains(runtime::NODE_PODS_ACCESSIBLE), credential.is_none());
+    }
+    Ok(())
+}

@@ -13,6 +13,7 @@ use suite::namespace::{DEMO_IMAGE, Namespace, container_status, waiting_reason};
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
     let dir = repository_file("tests/suite/credential-provider");
     let flags = [
+        "--node-flag=--image-trust-nodes".to_owned(),
         format!("--node-flag=--image-credential-provider-config={}/config.yaml", dir.display()),
         format!("--node-flag=--image-credential-provider-bin-dir={}", dir.display()),
     ];

@@ -1,5 +1,4 @@
-//! Peer-to-peer distribution of images: other nodes as sources of blobs, so that a registry that is
-//! slow or down is no outage.
+//! Peer-to-peer distribution of images: other nodes as sources of blobs.
 //!
 //! ```text
 //! manifest   registry, with the Pod's credentials: it decides whether the Pod may have the image
@@ -10,12 +9,13 @@
 //! nodes choose alike by the image's name. When a hundred nodes pull an image at once, the hubs
 //! download it from the registry and pass on the bytes as they arrive.
 //!
-//! While the registry is unreachable, nodes with the image also resolve its tag, unless the pull
-//! policy is `Always`.
+//! Only with `--image-trust-nodes`, nodes with the image also resolve its tag while the registry is
+//! unreachable, unless the pull policy is `Always`.
 //!
 //! A node serves manifests and blobs only to nodes that prove to have a credential with which the
 //! image was pulled here. The proof is bound to both nodes, so that its receiver cannot use it with
-//! a third one. Images that can be pulled without credentials need no proof.
+//! a third one. Images that can be pulled without credentials need no proof. A proof lets its
+//! receiver try passwords offline, so it too is sent only with that flag.
 
 use crate::config::ImageConfig;
 use crate::url_host;
@@ -77,7 +77,7 @@ pub(super) fn endpoints(
         }
     };
     let chosen = choose(nodes, &reference, own_name);
-    let key = credential.map(runtime::image::credential_key);
+    let key = credential.filter(|_| config.trusts_nodes).map(runtime::image::credential_key);
     let endpoint = |node: &&Arc<Node>| {
         let name = node.metadata.name.as_deref()?;
         let url = format!("https://{}/{BLOBS_PATH}", address(node)?);
@@ -197,5 +197,30 @@ mod tests {
         }
         assert!(!is_proven(&proof, keys[..1].iter(), ("n1", "n2", "example.org/app")));
         assert!(!is_proven("", keys.iter(), ("n1", "n2", "example.org/app")));
+    }
+
+    #[test]
+    fn proofs_of_credentials_go_only_to_trusted_nodes() {
+        let dir = crate::testing::Dir::new("peers");
+        let kubeconfig = json!({"current-context": "a",
+        "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+        "clusters": [{"name": "a",
+            "cluster": {"server": "https://127.0.0.1", "certificate-authority-data": "YQ=="}}],
+        "users": [{"name": "a",
+            "user": {"client-certificate-data": "YQ==", "client-key-data": "YQ=="}}]});
+        let file = dir.path().join("kubeconfig");
+        std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        let mut other = json!(*node("other", &[]));
+        other["status"]["addresses"] = json!([{"type": "InternalIP", "address": "127.0.0.1"}]);
+        other["status"]["daemonEndpoints"] = json!({"kubeletEndpoint": {"Port": 1}});
+        let nodes = [Arc::new(serde_json::from_value(other).unwrap())];
+        let proofs = |config: &ImageConfig| {
+            endpoints(config, "own", &nodes, "a.test/app", Some(&Credential::default()))[0]
+                .headers
+                .len()
+        };
+        let config = ImageConfig { identity: Some(file), ..ImageConfig::new(dir.path()) };
+        assert_eq!(proofs(&config), 0);
+        assert_eq!(proofs(&ImageConfig { trusts_nodes: true, ..config }), 1);
     }
 }

@@ -80,7 +80,7 @@ impl ImagePuller {
         }));
         credentials.extend(self.providers.find(&self.client, &pod.pod(), image).await);
         // The policy `Always` asks whether the registry still has the image.
-        let peers_resolve = policy != "Always";
+        let peers_resolve = self.config.trusts_nodes && policy != "Always";
         let key = PullKey {
             image: image.to_owned(),
             peers_resolve,

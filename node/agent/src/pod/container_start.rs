@@ -113,7 +113,11 @@ impl ContainerStart<'_> {
             memory_capacity: self.ctx.memory_bytes(),
             min_oom_score_adj: self.ctx.min_oom_score_adj,
         };
-        Ok(ContainerConfig { lease: self.lease, ..builder.build()? })
+        Ok(ContainerConfig {
+            lease: self.lease,
+            image_id: Some(self.image.id.clone()),
+            ..builder.build()?
+        })
     }
 
     /// Reads the ConfigMaps, Secrets and Services that the environment refers to.
