@@ -1,6 +1,7 @@
 //! Pods on real nodes: container life cycle, isolation, volumes, logs and exec.
 
 mod certificates;
+mod connections;
 mod exec;
 mod grpc_probe;
 mod life_cycle;
