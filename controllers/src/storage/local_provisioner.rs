@@ -326,7 +326,9 @@ async fn expand(
 fn node_of(volume: &PersistentVolume) -> Option<&str> {
     let annotations = volume.metadata.annotations.as_ref();
     annotation(annotations, PROVISIONED_BY).filter(|name| *name == PROVISIONER)?;
-    annotation(annotations, NODE_ANNOTATION)
+    // The name becomes part of the path of a DELETE request.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-".contains(&byte);
+    annotation(annotations, NODE_ANNOTATION).filter(|name| name.bytes().all(is_plain))
 }
 
 /// Extent of a reclaimed volume's deletion.
@@ -358,6 +360,12 @@ async fn reclaim(ctx: &Ctx, key: &Key, volume: &Arc<PersistentVolume>) -> Result
     let Some(node) = node_of(volume) else { return Ok(Action::AwaitChange) };
     let action = reclaim_action(volume);
     if action == Reclaim::Keep {
+        return Ok(Action::AwaitChange);
+    }
+    // The cache may lack a change of the policy to `Retain`, and deleted files are lost.
+    let latest =
+        ctx.client.find::<PersistentVolume>("", &key.name).await.context("get a volume")?;
+    if latest.is_none_or(|one| one.metadata.resource_version != volume.metadata.resource_version) {
         return Ok(Action::AwaitChange);
     }
     if action == Reclaim::DeleteAll
@@ -460,5 +468,19 @@ mod tests {
         assert_eq!(action("Released", "Delete", true), Reclaim::DeleteAll);
         assert_eq!(action("Released", "Retain", false), Reclaim::Keep);
         assert_eq!(action("Released", "Retain", true), Reclaim::DeleteObject);
+    }
+
+    #[tokio::test]
+    async fn files_are_deleted_only_for_the_latest_version_and_a_valid_node() {
+        for (cached_version, node, deletions) in [("1", "n", 1), ("0", "n", 0), ("1", "n?", 0)] {
+            let volume = json!({"metadata": {"name": "v", "resourceVersion": cached_version,
+                "annotations": {PROVISIONED_BY: PROVISIONER, NODE_ANNOTATION: node}},
+            "spec": {"persistentVolumeReclaimPolicy": "Delete"}, "status": {"phase": "Released"}});
+            let api = crate::testing::Api::default();
+            api.put("/api/v1/persistentvolumes/v", volume.clone());
+            let ctx = api.ctx(&DEF, crate::config::Config::default(), &stdx::Shutdown::new());
+            reclaim(&ctx, &Key::new("", "v"), &Arc::new(object(volume))).await.unwrap();
+            assert_eq!(api.count("DELETE /api/v1/nodes/"), deletions, "{cached_version} {node}");
+        }
     }
 }

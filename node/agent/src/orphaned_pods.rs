@@ -4,9 +4,10 @@
 use crate::ctx::Ctx;
 use crate::error::Result;
 use crate::labels;
+use crate::pod::manager::PodManager;
 use crate::pod::runtime_pod::{RuntimePod, is_running};
 use crate::volume;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,16 +35,14 @@ pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<Strin
     Ok(pods.collect())
 }
 
-/// Removes `orphans`, and everything that the node has of Pods that are not in `uids`.
-pub(crate) async fn remove(
-    ctx: Arc<Ctx>,
-    orphans: HashMap<String, RuntimePod>,
-    mut uids: HashSet<String>,
-) {
-    // Leftovers are chosen before anything is awaited: `uids` lacks the Pods that start later. An
-    // orphan keeps its address and volumes until its containers have stopped.
+/// Removes everything that the node has of Pods without a worker.
+pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager) {
+    // Pods may start at any time, so directories are listed before Pods, and both before any wait.
+    let mut leftovers = if ctx.config.create_files { directories(&ctx) } else { Vec::new() };
+    let (orphans, mut uids) = (pods.take_unclaimed(), pods.uids());
+    // An orphan keeps its address and volumes until its containers have stopped.
     uids.extend(orphans.keys().cloned());
-    let leftovers = directories_except(&ctx, &uids);
+    leftovers.retain(|uid| !uids.contains(uid));
     if let Some(network) = &ctx.network
         && let Err(error) = network.reclaim(&uids).await
     {
@@ -90,10 +89,8 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
     Ok(())
 }
 
-/// Uids of the Pods that have a directory and are not in `uids`.
-fn directories_except(ctx: &Ctx, uids: &HashSet<String>) -> Vec<String> {
-    let entries =
-        std::fs::read_dir(ctx.config.data_dir.join("pods")).into_iter().flatten().flatten();
-    let all = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    all.filter(|uid| ctx.config.create_files && !uids.contains(uid)).collect()
+/// Uids of the Pods that have a directory.
+fn directories(ctx: &Ctx) -> Vec<String> {
+    let entries = std::fs::read_dir(ctx.config.data_dir.join("pods")).into_iter().flatten();
+    entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
 }

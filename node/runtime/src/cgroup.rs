@@ -254,7 +254,8 @@ fn kill_and_remove(dir: &Path) {
         }
     }
     for pid in fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default().lines() {
-        if let Ok(pid) = pid.parse() {
+        // A process of another pid namespace is listed as 0, which means the own process group.
+        if let Ok(pid @ 1..) = pid.parse::<i32>() {
             let pid = nix::unistd::Pid::from_raw(pid);
             let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL);
         }

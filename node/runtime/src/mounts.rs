@@ -16,6 +16,9 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+/// Maximum number of attempts of [`open_at`].
+const MAX_OPEN_ATTEMPTS: usize = 64;
+
 /// A line of the mount table.
 #[derive(Debug)]
 pub struct MountPoint {
@@ -173,6 +176,13 @@ fn open_dir(parent: &File, name: &OsStr) -> nix::Result<File> {
 
 fn list(dir: &File) -> io::Result<Vec<OsString>> {
     fs::read_dir(fd_path(dir))?.map(|entry| Ok(entry?.file_name())).collect()
+}
+
+/// Calls `openat2`. A confined lookup of `..` has to be repeated if anything on the machine is
+/// mounted or renamed meanwhile.
+pub fn open_at(dir: &File, path: &Path, how: OpenHow) -> nix::Result<File> {
+    let mut attempts = (0..MAX_OPEN_ATTEMPTS).map(|_| openat2(dir, path, how).map(File::from));
+    attempts.find(|opened| !matches!(opened, Err(Errno::EAGAIN))).unwrap_or(Err(Errno::EAGAIN))
 }
 
 /// A path that denotes an open file, even if its name is given to another one.

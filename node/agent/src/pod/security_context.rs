@@ -66,6 +66,13 @@ pub(crate) fn with_profiles(
     pod: &Pod,
     container: &Container,
 ) -> Result<SecurityContext> {
+    let own = container.security_context.iter().flat_map(|own| [own.run_as_user, own.run_as_group]);
+    let pod_level = pod.spec.iter().flat_map(|spec| &spec.security_context);
+    let ids = own.chain(pod_level.flat_map(|all| [all.run_as_user, all.run_as_group]));
+    // A static Pod would run with the image's ids instead.
+    if let Some(id) = ids.flatten().find(|id| id_from(*id).is_none()) {
+        return Err(Error::Pod(format!("{id} is not a valid user or group id")));
+    }
     let is_enforcing = || std::fs::read("/sys/fs/selinux/enforce").is_ok_and(|mode| mode == b"1");
     // As upstream, the options mean nothing on a host without SELinux.
     if is_confined_by_selinux(pod, container) && is_enforcing() {
@@ -320,5 +327,12 @@ mod tests {
             let error = with_profiles(&config, &pod, &container).unwrap_err().text();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_user_id_out_of_range_is_an_error() {
+        let config = Config::new("n", "127.0.0.1".parse().unwrap(), Path::new("unused"));
+        let (pod, container) = pod_with(&json!({"runAsUser": -1}), "", &json!({}));
+        assert!(with_profiles(&config, &pod, &container).is_err());
     }
 }

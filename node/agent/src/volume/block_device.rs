@@ -7,10 +7,13 @@ use super::{command, mount};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use std::fs;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// Directory in the Pod's one. Each file in it holds the path of a backing file.
 const BACKING_FILES_DIR: &str = "loop-devices";
+/// Length of a device's beginning, in which file systems have their signatures.
+const SIGNATURE_BYTES: u64 = 1 << 20;
 const DEFAULT_FS_TYPE: &str = "ext4";
 
 /// Held while loop devices are attached and detached, because all agents of this process share the
@@ -78,6 +81,10 @@ pub(crate) fn format(device: &Path, fs_type: Option<&str>) -> Result<String> {
     let _guard = FORMATTING.lock();
     let path = device.to_string_lossy();
     let fs_type = fs_type.filter(|kind| !kind.is_empty());
+    // `blkid` reports a device that it can't read like an empty one.
+    fs::File::open(device)
+        .and_then(|file| io::copy(&mut file.take(SIGNATURE_BYTES), &mut io::sink()))
+        .map_err(|error| Error::Pod(format!("{path} can't be examined: {error}")))?;
     let arguments = ["-p", "-s", "TYPE", "-s", "PTTYPE", "-o", "export", &path];
     let (code, found, complaint) = command::output("blkid", &arguments)?;
     if let Some(found) = existing_file_system(&path, (code, &found, &complaint), fs_type)? {
@@ -112,8 +119,8 @@ fn existing_file_system(
             refuse(format!("holds a file system of type {kind}, the volume needs {fs_type}"))
         }
         (None, _) if value("PTTYPE=").is_some() => refuse("holds partitions".into()),
-        // `blkid` exits with 2 when it has found nothing, but also when it could not look.
-        (None, Some(2)) if complaint.is_empty() => Ok(None),
+        // `blkid` exits with 2 when it has found nothing.
+        (None, Some(2)) => Ok(None),
         (None, _) => refuse(format!("can't be examined: blkid: {complaint}")),
     }
 }

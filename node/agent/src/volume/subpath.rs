@@ -6,7 +6,7 @@
 
 use super::mount;
 use crate::error::{Error, Result};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag};
 use nix::sys::stat::{Mode, mkdirat};
 use runtime::mounts::{self, fd_path};
 use std::fs::{self, File};
@@ -43,7 +43,7 @@ fn open(root: &File, path: &Path) -> nix::Result<File> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    openat2(root, path, how).map(File::from)
+    mounts::open_at(root, path, how)
 }
 
 /// Creates the directories of a path inside a volume, with the mode of its root.

@@ -23,7 +23,7 @@ const MAX_NAME_BYTES: usize = 100;
 /// mutations change a name.
 const LAYERS: &[&str] = &[
     "d etc -\nf etc/a 1\nh b etc/a\nf etc/.wh..wh..opq -\nf .wh...a -\nf .wh..b -",
-    "l up ..\nf up/app.tar 1\nd up/store -\nf up/.wh.store -\nh a up/app.tar",
+    "l up ..\nf up/app.tar 1\nd up/layers -\nf up/.wh.store -\nh a up/app.tar",
     "d sandbox -\nl a /sandbox\nf a/app.tar 1\nl b /sandbox/app.tar\nh c b\nf b 1\nd a -",
 ];
 

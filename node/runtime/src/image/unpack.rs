@@ -15,7 +15,7 @@
 
 use super::tar_entries;
 use crate::mounts::{self, fd_path};
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use nix::unistd::{Gid, Uid};
 use std::collections::BTreeSet;
@@ -132,7 +132,7 @@ fn resolve(base: &File, path: &Path) -> io::Result<OwnedFd> {
         .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    Ok(openat2(base, path, how)?)
+    Ok(mounts::open_at(base, path, how)?.into())
 }
 
 impl Unpacker {

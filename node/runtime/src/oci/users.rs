@@ -1,7 +1,7 @@
 //! User and groups of a container, resolved in `/etc/passwd` and `/etc/group` of its image.
 
 use crate::{Error, Result, RunAs};
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -63,7 +63,7 @@ fn read(rootfs: &Path, path: &str) -> String {
         .resolve(ResolveFlag::RESOLVE_IN_ROOT);
     let mut text = String::new();
     if let Ok(root) = File::open(rootfs)
-        && let Ok(found) = openat2(&root, path, how).map(File::from)
+        && let Ok(found) = crate::mounts::open_at(&root, Path::new(path), how)
         && found.metadata().is_ok_and(|meta| meta.is_file())
         && let Ok(file) = File::open(crate::mounts::fd_path(&found))
         && let Err(error) = file.take(MAX_FILE_BYTES).read_to_string(&mut text)

@@ -107,3 +107,37 @@ async fn safe_sysctl_applies_to_its_pod_alone() -> Result<()> {
     assert_ne!(ns.exec("other", value).await?, "81\n");
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_only_settings_cover_nested_mounts_and_the_resolver_file() -> Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let ns = Namespace::create(&cluster, "read-only").await?;
+    // The first container mounts a file system in the volume.
+    let shared = json!({"name": "v", "mountPath": "/v", "mountPropagation": "Bidirectional"});
+    let first =
+        json!({"name": "mount", "securityContext": {"privileged": true}, "volumeMounts": [shared]});
+    let first = with(shell("mkdir /v/nested && mount -t tmpfs nested /v/nested"), first);
+    let mounts = ["Disabled", "Enabled", "IfPossible"].map(|mode| {
+        json!({"name": "v", "mountPath": format!("/{mode}"), "readOnly": true,
+            "recursiveReadOnly": mode})
+    });
+    let script = "cat /proc/interrupts; for f in /*/nested /etc/resolv.conf; do \
+                  touch $f 2>/dev/null || echo $f; done";
+    let second =
+        json!({"securityContext": {"readOnlyRootFilesystem": true}, "volumeMounts": mounts});
+    let volume = json!({"name": "v", "hostPath": {"path": cluster.dir().join("node-1/kubelet/v")}});
+    let spec = json!({"restartPolicy": "Never", "nodeName": "node-1", "volumes": [volume],
+        "initContainers": [first], "containers": [with(shell(script), second)]});
+    ns.pod("pod", spec).await?;
+    let (_, pod) = ns.until_finished("pod").await;
+    assert_eq!(
+        ns.logs("pod", &[]).await?,
+        "/Enabled/nested\n/IfPossible/nested\n/etc/resolv.conf\n"
+    );
+    let mounts = &pod["status"]["containerStatuses"][0]["volumeMounts"];
+    assert_eq!(
+        [0, 1, 2].map(|at| &mounts[at]["recursiveReadOnly"]),
+        ["Disabled", "Enabled", "Enabled"]
+    );
+    cluster.release().await
+}
