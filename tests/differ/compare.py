@@ -44,8 +44,8 @@ def normalise(value: Any, key: str = '') -> Any:
             return '<rv>'
         if key == 'cells' and AGE.match(value):
             return '<age>'
-        if key == 'continue' and value:
-            return '<continue>'
+        if key == 'continue' and value or key == 'token' and value.startswith('eyJ'):
+            return f'<{key}>'
         return text(value)
     return value
 

@@ -33,8 +33,10 @@ def no_effect(_: Request, response: Response) -> Response:
     return {**response, 'headers': {name: values for name, values in headers.items() if values}}
 
 
-def column_descriptions(_: Request, response: Response) -> Response:
+def column_descriptions(request: Request, response: Response) -> Response:
     """upstream's descriptions of columns are not copied"""
+    if isinstance(response['body'], list):
+        return {**response, 'body': [{**event, 'object': column_descriptions(request, {**response, 'body': event['object']})['body']} for event in response['body']]}
     if compare.kind_of(response) != 'Table':
         return response
     columns = [{**column, 'description': ''} for column in response['body'].get('columnDefinitions') or []]
@@ -115,6 +117,28 @@ def quoted_range(request: Request, response: Response) -> Response:
     return strings(response, lambda text: re.sub(r'(The range of valid IPs is <address>)/(16|28)\b', r'\1', text))
 
 
+def type_names(_: Request, response: Response) -> Response:
+    """upstream names the CEL type of a schema after the time of its compilation"""
+    return strings(response, lambda text: re.sub(r'selfType\d+', 'selfType', text)) if response['status'] == 422 else response
+
+
+def limit_order(_: Request, response: Response) -> Response:
+    """upstream lists the violations of a LimitRange in the random order of a Go map"""
+    def in_order(match: re.Match[str]) -> str:
+        return ', '.join(sorted(re.split(r', (?!but )', match[0])))
+
+    return strings(response, lambda text: re.sub(r'(?<=is forbidden: \[).* per (Pod|Container) .*(?=\]$)', in_order, text)) if response['status'] == 403 else response
+
+
+def custom_scale(request: Request, real: Response, ours: Response) -> bool:
+    """upstream fails on its own Scale type for custom resources: with 500 in an apply that changes it, and in the text of a decoding error"""
+    if not re.search(r'/widgets/[^/]+/scale', request.path):
+        return False
+    if real['status'] == 500:
+        return ours['status'] < 500 and compare.message(real).endswith('request to convert CR to an invalid group/version: autoscaling/v1')
+    return real['status'] == ours['status'] == 400 and compare.message(real).startswith('no kind is registered for the type v1.Scale')
+
+
 def no_response(_: Request, real: Response, ours: Response) -> bool:
     """kube-apiserver closes the connection without a response, also at a second attempt"""
     return real['status'] == NO_RESPONSE and ours['status'] != NO_RESPONSE
@@ -160,7 +184,7 @@ def restates(patch: Any, stored: Any) -> bool:
 
 def same_spec(request: Request, real: Response, ours: Response, stored: Object) -> bool:
     """a write that stores the same spec is no change; upstream counts empty lists and the order of keys in opaque JSON"""
-    if real['status'] != 200 or ours['status'] != 200 or request.method not in ('PUT', 'PATCH'):
+    if not stored or real['status'] != 200 or ours['status'] != 200 or request.method not in ('PUT', 'PATCH'):
         return False
     if compare.kind_of(real) == stored.get('kind'):
         is_same = all(real['body'].get(key) == stored.get(key) for key in SPECS)
@@ -174,8 +198,8 @@ def same_spec(request: Request, real: Response, ours: Response, stored: Object) 
 
 
 REWRITES = [no_effect, column_descriptions, quantities, empty_collections, repeated_causes, schema_error_order, storage_keys,
-            quoted_range, generated_names]
-OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time]
+            quoted_range, generated_names, type_names, limit_order]
+OTHER_OUTCOMES = [no_response, overflow, large_quantity, node_port_range, zero_time, custom_scale]
 
 
 def unexplained(request: Request, real: Response, ours: Response, stored: Object) -> tuple[dict[str, str], list[str]]:

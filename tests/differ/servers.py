@@ -2,6 +2,7 @@
 import base64
 import contextlib
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -13,6 +14,7 @@ import subprocess
 import tempfile
 import time
 import urllib.parse
+from collections.abc import Sequence
 from typing import Any, TypedDict
 
 from generator import CURRENT, Request
@@ -77,25 +79,34 @@ class Server:
             data = data.replace(CURRENT, self.versions.get(path, '1'))
         return None if data is None else data.encode()
 
-    def send(self, request: Request) -> Response:
-        """Sends a request; returns status, headers and body, parsed if it is JSON."""
+    def close(self) -> None:
+        if self.connection:
+            self.connection.close()
+        self.connection = None
+
+    def send(self, request: Request, user: str = '', events: int | None = None) -> Response:
+        """Sends a request as a user of `credentials`; returns status, headers and body, parsed if it is JSON.
+        With `events`, the body is a list of at most so many events of a watch."""
         for attempt in (0, 1):
             if self.connection is None:
-                context = ssl.create_default_context()
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
                 # Both certificates are made at the start, for servers on loopback.
                 context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
                 self.connection = http.client.HTTPSConnection('127.0.0.1', self.port, context=context, timeout=60)
                 self.connection.connect()
                 self.connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                headers = {'Authorization': f'Bearer {self.token}', **request.headers}
+                headers = {'Authorization': f'Bearer {self.token}{user}', **request.headers}
                 self.connection.request(request.method, request.path, self.body(request), headers)
                 response = self.connection.getresponse()
-                data = response.read()
+                if events is not None and response.status == 200:
+                    data = b'[' + b','.join(itertools.islice(response, events)) + b']'
+                    self.close()
+                else:
+                    data = response.read()
                 break
             except (http.client.HTTPException, OSError) as error:
-                self.connection.close()
-                self.connection = None
+                self.close()
                 if attempt and isinstance(error, http.client.RemoteDisconnected):
                     return {'status': NO_RESPONSE, 'headers': {}, 'body': ''}
                 if attempt:
@@ -164,19 +175,21 @@ class Processes:
         self.stop()
 
 
-def credentials(directory: pathlib.Path) -> str:
-    """Writes a ServiceAccount key and a file with the token of an administrator; returns the token."""
+def credentials(directory: pathlib.Path, users: Sequence[str]) -> str:
+    """Writes a ServiceAccount key and a file with the token of an administrator; returns the token.
+    The token of another user is that one followed by the name."""
     subprocess.run(['openssl', 'genrsa', '-out', directory / 'sa.key', '2048'], check=True, capture_output=True)
     subprocess.run(['openssl', 'rsa', '-in', directory / 'sa.key', '-pubout', '-out', directory / 'sa.pub'], check=True, capture_output=True)
     token = secrets.token_hex(16)
-    (directory / 'tokens').write_text(f'{token},admin,admin,"system:masters"\n')
+    others = ''.join(f"{token}{user},{user},,{'system:nodes' if user.startswith('system:node:') else 'team-' + user}\n" for user in users)
+    (directory / 'tokens').write_text(f'{token},admin,admin,"system:masters"\n{others}')
     return token
 
 
-def start_real(processes: Processes) -> Server:
+def start_real(processes: Processes, users: Sequence[str] = ()) -> Server:
     """Starts etcd and kube-apiserver, built by `shared/oracles/build.sh etcd kube-apiserver`."""
     home = processes.directory
-    token = credentials(home)
+    token = credentials(home, users)
     api, client, peer = free_ports(3)
     urls = [f'http://127.0.0.1:{port}' for port in (client, peer)]
     processes.start('etcd', ORACLES / 'etcd', '--data-dir', 'etcd', '--listen-client-urls', urls[0], '--advertise-client-urls', urls[0], '--listen-peer-urls', urls[1],
@@ -188,20 +201,20 @@ def start_real(processes: Processes) -> Server:
     return processes.wait_until_ready(Server(api, token), 'kube-apiserver')
 
 
-def start_ours(processes: Processes, binary: pathlib.Path) -> Server:
+def start_ours(processes: Processes, binary: pathlib.Path, users: Sequence[str] = ()) -> Server:
     """Starts `trireme apiserver`, or the example `serve` of the server's crate, which is built sooner."""
     home = processes.directory
     if binary.name.startswith('serve'):
         port = free_ports(1)[0]
         processes.start('trireme', binary, home, port)
         return processes.wait_until_ready(Server(port, 'admin-token'), 'trireme')
-    return start_replicas(processes, binary, 1)[0]
+    return start_replicas(processes, binary, 1, users)[0]
 
 
-def start_replicas(processes: Processes, binary: pathlib.Path, count: int) -> list[Server]:
+def start_replicas(processes: Processes, binary: pathlib.Path, count: int, users: Sequence[str] = ()) -> list[Server]:
     """Starts replicas of `trireme apiserver`, each with a member of their store."""
     home = processes.directory
-    token = credentials(home)
+    token = credentials(home, users)
     pki = home / 'pki'
     pki.mkdir()
     subprocess.run(['openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-keyout', pki / 'apiserver.key', '-out', pki / 'apiserver.crt', '-subj', '/CN=differ',
