@@ -13,7 +13,7 @@ CARGO_TEST := cargo test --locked -p trireme
 SUITE := $(CARGO_TEST) -p suite --test '*' -- --test-threads=16
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients differ tidy clippy fmt deny unused transcripts bench facts docs clean release package
+.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package
 
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -68,6 +68,10 @@ clients: build ## Run third-party clients against a three-member store (ONLY=etc
 differ: build ## Compare generated API requests with a real kube-apiserver (SEEDS=n FROM=seed ONLY=resource)
 	$(SHARED)/oracles/build.sh etcd kube-apiserver >/dev/null
 	tests/differ/run.py compare $(BIN) --shrink 20 --seeds $(or $(SEEDS),2000) --from $(or $(FROM),0) $(if $(ONLY),--only $(ONLY))
+sequences: build ## Compare generated sequences of writes with a real kube-apiserver (SEEDS=n FROM=seed ONLY=scenario)
+	$(SHARED)/oracles/build.sh etcd kube-apiserver >/dev/null
+	tests/differ/sequences.py record --answers $(CARGO_TARGET_DIR)/sequences.xz --seeds $(or $(SEEDS),200) --from $(or $(FROM),0) --only $(ONLY)
+	tests/differ/sequences.py replay $(BIN) --answers $(CARGO_TARGET_DIR)/sequences.xz
 sim: ## Run deterministic simulations of store clusters (SEEDS=1000 FROM=0 LASTS=5000 virtual ms)
 	SEEDS=$(or $(SEEDS),1000) FROM=$(FROM) LASTS=$(LASTS) $(CARGO_TEST) -p simulation --test seeds -- --nocapture
 
