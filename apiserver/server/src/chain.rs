@@ -280,6 +280,14 @@ async fn authorized(
         let passed = Box::pin(aggregation::proxy::serve(&server, &service, request)).await;
         return passed.unwrap_or_else(|status| respond::failure(form, &status));
     }
+    let config = &server.config.runtime_config;
+    if info.is_resource
+        && request.peer.addr.is_some()
+        && config.disables(&info.group, &info.version, &info.resource)
+    {
+        body::drain(request.body).await;
+        return respond::failure(form, &no_such_resource());
+    }
     if !info.is_resource {
         body::drain(request.body).await;
         return Box::pin(endpoints::serve(server, request.parts, info)).await;

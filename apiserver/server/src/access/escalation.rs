@@ -74,6 +74,13 @@ impl Access {
         if self.is_allowed(user, "bind", roles, namespace, role).await {
             return Ok(());
         }
+        if !matches!(kind, "Role" | "ClusterRole") {
+            return Err(Status::new(
+                500,
+                "",
+                &format!("unsupported role reference kind: {kind:?}"),
+            ));
+        }
         match self.rbac.role(kind, namespace, role) {
             Some(rules) => self.check_rules(grant, &rules),
             None if user.is_in(crate::identity::MASTERS) => Ok(()),

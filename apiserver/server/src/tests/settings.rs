@@ -1,4 +1,4 @@
-//! Settings that change what clients see: admission, disabled resources, and the shutdown delay.
+//! Settings that change what clients see: admission, disabled resources, lifetimes, and the shutdown delay.
 
 use super::*;
 use crate::config::{Admission, RuntimeConfig};
@@ -92,10 +92,52 @@ async fn disabled_resources_are_missing_from_discovery() {
 #[tokio::test]
 async fn a_server_is_unready_but_serves_during_its_shutdown_delay() {
     let rig = Rig::with(|config| config.shutdown_delay = Duration::from_secs(3600)).await;
+    let key = Bytes::from_static(b"/trireme/apiservers/127.0.0.1");
+    let is_registered =
+        || async { rig.storage.get_local(&key).await.expect("read").item.is_some() };
+    until("the server is an endpoint", is_registered).await;
     tokio::select! {
         () = rig.server.withdraw() => panic!("the delay was not awaited"),
         _ = rig.until("GET /readyz", |code, _| code == 500) => {}
     }
+    until("the server is no endpoint", || async { !is_registered().await }).await;
     assert_eq!(rig.admin("GET /livez", None).await.0, 200);
     rig.create("/api/v1/namespaces", json!({"metadata": {"name": "late"}})).await;
+}
+
+#[tokio::test]
+async fn disabled_resources_are_not_served() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let parsed = RuntimeConfig::parse(&["batch/v1/cronjobs=false".to_owned()]).expect("valid");
+    let server = https::Listening::start(Memory::new(), folder.path(), |config| {
+        config.runtime_config = parsed
+    })
+    .await;
+    assert_eq!(server.get("/apis/batch/v1/cronjobs").await.status(), 404);
+    assert_eq!(server.get("/apis/batch/v1/jobs").await.status(), 200);
+}
+
+#[tokio::test]
+async fn events_without_a_lifetime_outlast_all_leases() {
+    for (seconds, expected) in [(60, 404), (0, 200)] {
+        let rig = Rig::with(|config| config.event_ttl_seconds = seconds).await;
+        let events = "/api/v1/namespaces/default/events";
+        rig.create(
+            events,
+            json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}}),
+        )
+        .await;
+        for lease in 1..rig.storage.lease(1).await.expect("a lease") {
+            rig.storage.lease_revoke(lease).await.expect("revoked");
+        }
+        assert_eq!(rig.admin(&format!("GET {events}/e"), None).await.0, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_watch_without_a_timeout_ends_after_the_configured_time() {
+    let rig = Rig::with(|config| config.min_watch_seconds = 1).await;
+    let watch = rig.admin("GET /api/v1/pods?watch=1", None);
+    let ended = tokio::time::timeout(Duration::from_secs(120), watch).await;
+    assert_eq!(ended.expect("the end of the watch").0, 200);
 }
