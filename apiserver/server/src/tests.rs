@@ -17,6 +17,7 @@ mod races;
 mod selectors;
 mod settings;
 mod signers;
+mod updates;
 mod webhooks;
 
 use bytes::Bytes;

@@ -95,6 +95,12 @@ fn decode(call: &Call) -> Result<Value, Status> {
         return decoded.map(|decoded| decoded.value).map_err(unreadable);
     }
     let meta = api::codec::peek(&call.body, content).map_err(unreadable)?;
+    // Upstream knows a Status in every version.
+    if meta.kind == "Status" {
+        return Err(Status::bad_request(
+            "converting (v1.Status) to (v1.DeleteOptions): unknown conversion",
+        ));
+    }
     if !matches!(meta.kind.as_str(), "" | "DeleteOptions") {
         let TypeMeta { mut api_version, kind } = meta;
         if api_version.is_empty() {
@@ -327,7 +333,9 @@ fn set_policy(ctx: &Ctx<'_>, object: &mut Value, options: &DeleteOptions) {
     if foreground {
         after.push(FOREGROUND);
     }
-    let same = before.len() == after.len() && before.iter().all(|f| after.contains(f));
+    let same = [(ORPHAN, orphan), (FOREGROUND, foreground)]
+        .iter()
+        .all(|(name, is_wanted)| before.contains(name) == *is_wanted);
     if same {
         return;
     }

@@ -68,7 +68,7 @@ pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
     let creates = apply && call.info.subresource.is_none();
     for _ in 0..update::ATTEMPTS {
         match update::run(call, &patcher, &options).await {
-            Err(status) if status.code == 404 && creates => {}
+            Err(status) if creates && status == call.not_found() => {}
             other => return other,
         }
         match patcher.create().await {
@@ -303,6 +303,10 @@ impl Patcher<'_> {
 
     /// Decodes a patched document; errors quote it.
     fn decode(&self, mut new: Value, quote: &dyn Fn(&Value) -> String) -> Result<Value, Status> {
+        if !self.kind.is_built_in() && fields::text(&new, "/kind").is_empty() {
+            let document = quote(&new);
+            return Err(unfit(&document, &format!("Object 'Kind' is missing in '{document}'")));
+        }
         if let Some(why) = self.wrong_kind(&new) {
             return Err(unfit(&quote(&new), &why));
         }

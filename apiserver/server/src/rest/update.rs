@@ -22,6 +22,9 @@ use crate::strategy::Ctx;
 /// Attempts to create or update an object that other clients create and delete in turns.
 pub(super) const ATTEMPTS: usize = 16;
 
+/// Entries of managed fields up to which all pairs are compared.
+const MAX_REORDERED: usize = 64;
+
 /// Change of the current object by an update or patch.
 pub(crate) trait Transform: Send + Sync {
     /// Returns the new object.
@@ -98,7 +101,7 @@ pub(crate) async fn replace(
     let replace = Replace { object, manager };
     for _ in 0..ATTEMPTS {
         match run(call, &replace, options).await {
-            Err(status) if status.code == 404 && upsert => {}
+            Err(status) if upsert && status == call.not_found() => {}
             other => return other,
         }
         check_precondition(call, &replace.object, &Value::Null, "uid", options.dry_run)?;
@@ -256,9 +259,10 @@ async fn once(
         // Only responses to dry runs have it.
         fields::remove(&mut new, "/metadata/selfLink");
     }
+    document::set_revision(&mut new, item.revision);
     admit(call, &new, old, dry_run).await?;
     let review = Review::new(call, Operation::Update, Some(old), dry_run);
-    document::set_revision(&mut new, item.revision);
+
     let gone = goes(ctx, &new);
     let is_same = !gone && same(&new, old) && same_texts(entries, current.entries);
     if is_same && !ctx.kind.is_built_in() {
@@ -307,12 +311,16 @@ fn same(new: &Value, old: &Value) -> bool {
         && same_entries(&meta["managedFields"], &old_meta["managedFields"])
 }
 
-/// Whether managed fields are equal except for their times.
+/// Whether managed fields are equal except for their times, and for the order that follows from these.
 fn same_entries(new: &Value, old: &Value) -> bool {
     match (new.as_array(), old.as_array()) {
         (Some(new), Some(old)) => {
-            let mut pairs = new.iter().zip(old);
-            new.len() == old.len() && pairs.all(|(new, old)| same_except(new, old, "time"))
+            let is_in = |all: &[Value], one: &Value| {
+                all.iter().any(|other| same_except(one, other, "time"))
+            };
+            let in_order = new.iter().zip(old).all(|(new, old)| same_except(new, old, "time"));
+            new.len() == old.len()
+                && (in_order || new.len() <= MAX_REORDERED && new.iter().all(|one| is_in(old, one)))
         }
         _ => new == old,
     }
