@@ -114,7 +114,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     if let Err(error) = images::import(&dir, &cluster, &args.import).await {
         cleanup::clean(&dir, Some(&cluster), hosts.as_deref()).await?;
         if fresh {
-            let _ = std::fs::remove_dir_all(dir.path());
+            let _ = runtime::mounts::remove_contents(dir.path())
+                .and_then(|()| std::fs::remove_dir(dir.path()));
         }
         return Err(error);
     }
