@@ -3,16 +3,11 @@
 
 use crate::ctx::Ctx;
 use crate::error::Result;
-use crate::labels;
 use crate::pod::manager::PodManager;
-use crate::pod::runtime_pod::{RuntimePod, is_running};
+use crate::pod::runtime_pod::RuntimePod;
 use crate::volume;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Grace period for sandboxes without a label for it.
-const DEFAULT_GRACE_SECONDS: u64 = 30;
 
 /// Lists all sandboxes and containers of the runtime by the uid of their Pod.
 pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<String, RuntimePod>> {
@@ -36,10 +31,10 @@ pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<Strin
 }
 
 /// Removes everything that the node has of Pods without a worker.
-pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager) {
+pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager, keep: impl Fn(&str) -> bool) {
     // Pods may start at any time, so directories are listed before Pods, and both before any wait.
     let mut leftovers = if ctx.config.create_files { directories(&ctx) } else { Vec::new() };
-    let (orphans, mut uids) = (pods.take_unclaimed(), pods.uids());
+    let (orphans, mut uids) = (pods.take_unclaimed(keep), &pods.uids() | &pods.unclaimed_uids());
     // An orphan keeps its address and volumes until its containers have stopped.
     uids.extend(orphans.keys().cloned());
     leftovers.retain(|uid| !uids.contains(uid));
@@ -67,16 +62,8 @@ pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager) {
 }
 
 async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()> {
+    runtime_pod.stop_containers(&*ctx.runtime).await?;
     for sandbox in runtime_pod.sandboxes() {
-        let grace = sandbox.config.labels.get(labels::POD_GRACE);
-        let grace = grace.and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_GRACE_SECONDS);
-        let containers = runtime_pod.containers.iter();
-        let running = containers.filter(|one| one.sandbox == sandbox.id && is_running(one));
-        let stops = running
-            .map(|one| ctx.runtime.stop_container(&one.id, None, Duration::from_secs(grace)));
-        for stopped in futures::future::join_all(stops).await {
-            stopped?;
-        }
         ctx.runtime.remove_pod_sandbox(&sandbox.id).await?;
     }
     if let Some(network) = &ctx.network {

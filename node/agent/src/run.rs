@@ -292,7 +292,7 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
     }
     let manager = &workers.manager;
     let after_orphans = async {
-        orphaned_pods::remove(ctx.clone(), manager).await;
+        orphaned_pods::remove(ctx.clone(), manager, |uid| static_pods.may_have(uid)).await;
         tracing::info!(node = ctx.config.name, pods = pods.len(), "agent started");
         tokio::join!(
             eviction::run(ctx, manager),

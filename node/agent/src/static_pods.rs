@@ -16,6 +16,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::FailureLog;
 use tokio::sync::{Notify, watch};
@@ -31,12 +32,19 @@ pub(crate) struct StaticPods {
     workers: Arc<PodWorkers>,
     /// Pods of the manifests; `None` before the first attempt to read them.
     current: watch::Sender<Option<Pods>>,
+    /// Whether the node has a directory that this agent has never been able to read.
+    is_unread: AtomicBool,
 }
 
 impl StaticPods {
     pub(crate) fn new(ctx: Arc<Ctx>, workers: Arc<PodWorkers>) -> Self {
         let current = watch::Sender::new(ctx.config.manifests.is_none().then(Pods::new));
-        Self { ctx, workers, current }
+        Self { is_unread: ctx.config.manifests.is_some().into(), ctx, workers, current }
+    }
+
+    /// Whether a Pod without a worker may have a manifest, and so is no orphan.
+    pub(crate) fn may_have(&self, uid: &str) -> bool {
+        self.is_unread.load(Ordering::Relaxed) && manifest::is_hash(uid)
     }
 
     /// Waits until running static Pods have their workers.
@@ -54,7 +62,6 @@ impl StaticPods {
         let Some(dir) = &self.ctx.config.manifests else { return };
         let mut failures = FailureLog::new("reading of static pod manifests");
         let mut logged = BTreeMap::new();
-        let mut is_first = true;
         loop {
             let found = manifest::read_all(&self.ctx.config.name, dir);
             failures.record(&found);
@@ -65,7 +72,7 @@ impl StaticPods {
                     tracing::warn!(manifest = %path.display(), error, "static pod manifest is invalid");
                 }
                 logged = found.errors;
-                if std::mem::take(&mut is_first) {
+                if self.is_unread.swap(false, Ordering::Relaxed) {
                     self.take_over(&found.pods).await;
                 }
                 self.apply(found.pods);

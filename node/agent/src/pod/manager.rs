@@ -124,9 +124,12 @@ impl PodManager {
         self.state.lock().unclaimed.keys().cloned().collect()
     }
 
-    /// Removes and returns the sandboxes and containers that no Pod has taken over.
-    pub(crate) fn take_unclaimed(&self) -> HashMap<String, RuntimePod> {
-        std::mem::take(&mut self.state.lock().unclaimed)
+    /// Removes and returns the sandboxes and containers that no Pod has taken over, except by uid.
+    pub(crate) fn take_unclaimed(
+        &self,
+        keep: impl Fn(&str) -> bool,
+    ) -> HashMap<String, RuntimePod> {
+        self.state.lock().unclaimed.extract_if(|uid, _| !keep(uid)).collect()
     }
 
     /// Sandboxes and containers that no Pod has taken over yet.

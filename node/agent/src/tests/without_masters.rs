@@ -47,3 +47,16 @@ async fn a_restarted_agent_follows_manifests_and_leaves_other_pods_alone() {
         assert_eq!((after.len(), id_of(&after, "a")), (2, id_of(&before, "a")));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn static_pods_are_no_orphans_while_their_directory_cannot_be_read() {
+    let manifests = Dir::new("manifests");
+    write_manifest(&manifests, "first", false);
+    let mut node = start(&manifests);
+    let before = node.until_running(|all| all.len() == 1).await;
+    node.stop_agent().await;
+    node.config.manifests = Some(manifests.path().join("pod.json"));
+    node.start_agent();
+    tokio::time::sleep(stdx::wait::WAIT_TIMEOUT).await;
+    assert_eq!(id_of(&node.until_running(|_| true).await, "first"), id_of(&before, "first"));
+}
