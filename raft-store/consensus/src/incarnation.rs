@@ -17,7 +17,7 @@
 //! Not detected: a wiped member that meets only peers that it never met before, or peers of a version without these
 //! headers; and a data directory that was replaced by an older copy of itself.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use prost::Message as _;
 use proto::peer::{Incarnation as Record, incarnation::Exclusion};
@@ -30,6 +30,8 @@ use tonic::{
 use crate::{Error, log::LogStore};
 
 const NOTE: &str = "incarnation";
+/// Time that a first contact waits for its record to be durable. A member whose disk is full must still connect.
+const REMEMBER_TIMEOUT: Duration = Duration::from_millis(300);
 
 const SENDER_HEADER: &str = "trireme-from-incarnation";
 const RECEIVER_HEADER: &str = "trireme-to-incarnation";
@@ -94,8 +96,9 @@ impl Incarnations {
     /// Saves a peer's incarnation, unless one is known. Older versions report 0.
     pub(crate) async fn remember(self: &Arc<Self>, peer: u64, incarnation: u64) {
         if incarnation != 0 && self.of(peer).is_none() {
-            self.update_or_log(move |record| _ = record.peers.entry(peer).or_insert(incarnation))
-                .await;
+            let saving = self
+                .update_or_log(move |record| _ = record.peers.entry(peer).or_insert(incarnation));
+            _ = tokio::time::timeout(REMEMBER_TIMEOUT, saving).await;
         }
     }
 

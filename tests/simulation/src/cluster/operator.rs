@@ -110,6 +110,7 @@ impl Cluster {
 
     /// Adds a member, and starts it on an empty disk.
     pub(super) fn join(&mut self, at: usize) -> Step {
+        self.net.power_on(at);
         self.request(&format!("m{at} is added"), |store| async move {
             match store.member_add(peer_urls(at), false).await {
                 Ok(_) => true,
