@@ -234,6 +234,9 @@ async fn admitted(
     info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
+    if let Some(_seat) = server.inflight.admit_heartbeat(&request.user, &info) {
+        return authorized(server, request, info, form).await;
+    }
     let Some(control) = &server.flow_control else {
         let Some(seat) = server.inflight.admit(&request.user, &info) else {
             body::drain(request.body).await;
@@ -273,6 +276,8 @@ async fn authorized(
         return respond::failure(form, &status);
     }
     let aggregated = match info.prefix.as_str() {
+        // An APIService for their group must not take the nodes' Leases away.
+        "apis" if crate::inflight::is_node_lease(&info) => None,
         "apis" => server.aggregation.find(&info.group, &info.version),
         _ => aggregation::openapi::server_of(&server.aggregation, &info.path),
     };

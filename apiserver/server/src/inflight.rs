@@ -6,6 +6,9 @@
 //! A quarter of the seats is reserved for nodes, the scheduler and the controllers, so that a client in a hot loop
 //! can't keep them from renewing their Leases. As upstream, group `system:masters` is never rejected, and neither
 //! health checks nor [long-running requests](RequestInfo::long_running) take seats.
+//!
+//! In both modes the nodes' Leases have further seats, because requests that wait for a slow webhook or aggregated API
+//! server can hold all others.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -20,11 +23,14 @@ const COMPONENTS: [&str; 3] =
     ["system:kube-scheduler", "system:kube-controller-manager", "system:kube-proxy"];
 /// Paths of health checks.
 const PROBES: [&str; 3] = ["healthz", "livez", "readyz"];
+/// Seats for the nodes' Leases; requests beyond them compete for the others.
+const HEARTBEAT_SEATS: usize = 64;
 
 /// Seats for read-only and mutating requests.
 pub(crate) struct Inflight {
     read_only: Option<Seats>,
     mutating: Option<Seats>,
+    heartbeats: Arc<Semaphore>,
 }
 
 /// Seats of one class of requests.
@@ -44,7 +50,19 @@ pub(crate) struct Seat {
 impl Inflight {
     /// Sets the limits for read-only and mutating requests; 0 is no limit.
     pub(crate) fn new(read_only: usize, mutating: usize) -> Self {
-        Self { read_only: Seats::new(read_only), mutating: Seats::new(mutating) }
+        Self {
+            read_only: Seats::new(read_only),
+            mutating: Seats::new(mutating),
+            heartbeats: Arc::new(Semaphore::new(HEARTBEAT_SEATS)),
+        }
+    }
+
+    /// Takes a seat for a node's write of its Lease; `None` for other requests, or without a free one.
+    pub(crate) fn admit_heartbeat(&self, user: &UserInfo, info: &RequestInfo) -> Option<Seat> {
+        if !is_node_lease(info) || info.reads() || user.node().is_none() {
+            return None;
+        }
+        Some(Seat { _permit: Some(self.heartbeats.clone().try_acquire_owned().ok()?) })
     }
 
     /// Takes a seat for a request; `None` if the limit is reached.
@@ -72,6 +90,13 @@ impl Seats {
 /// Whether a user is a node, the scheduler or a controller.
 fn is_system(user: &UserInfo) -> bool {
     user.is_in(NODES) || user.is_in(SYSTEM_ACCOUNTS) || COMPONENTS.contains(&user.name.as_str())
+}
+
+/// Whether a request is for Leases of nodes.
+pub(crate) fn is_node_lease(info: &RequestInfo) -> bool {
+    info.namespace == "kube-node-lease"
+        && info.group == "coordination.k8s.io"
+        && info.resource == "leases"
 }
 
 fn is_probe(info: &RequestInfo) -> bool {
