@@ -269,3 +269,45 @@ async fn no_lookup_fails_when_another_node_dies() -> Result<()> {
     assert_eq!(count("bad").await, 0, "{} lookups succeeded", count("good").await);
     cluster.stop().await
 }
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn dns_answers_and_stays_ready_without_masters() -> Result<()> {
+        let mut cluster =
+            Cluster::start(Options { masters: 1, nodes: 1, ..Options::default() }).await?;
+        let ns = Namespace::create(&cluster, "away").await?;
+        let web = service(&ns, "web", json!({})).await?;
+        let replicas = until_some("both DNS Pods are ready", || async {
+            let pods = ns.client.request(http::Method::GET, DNS_PODS, None).await.ok()?;
+            let ready = pods["items"].as_array()?.iter().filter(|pod| is_ready(pod));
+            let ips: Vec<&str> = ready.filter_map(|pod| pod["status"]["podIP"].as_str()).collect();
+            (ips.len() == 2).then(|| ips.join(" "))
+        })
+        .await;
+        let script = format!(
+            "check() {{ for ip in {replicas}; do wget -qO- http://$ip:8181/ready || return; done; \
+            nslookup -type=a web.away.svc.cluster.local | grep -wF {web}; }}; \
+            until check; do sleep 0.1; done; \
+            while :; do check >&2 && echo good || echo bad; sleep 0.2; done >/out/log"
+        );
+        // Without a master, only a file shows the results.
+        let out = cluster.dir().join("lookups");
+        let container =
+            with(shell(&script), json!({"volumeMounts": [{"name": "out", "mountPath": "/out"}]}));
+        let volume = json!({"name": "out", "hostPath": {"path": out, "type": "DirectoryOrCreate"}});
+        ns.pod("asking", json!({"containers": [container], "volumes": [volume]})).await?;
+        let count = |result: &str| {
+            std::fs::read_to_string(out.join("log")).unwrap_or_default().matches(result).count()
+        };
+        until("lookups succeed", || async { count("good") > 0 }).await;
+        cluster.host("kill", "master-1").await?;
+        // Enough rounds to outlast the informers' longest retry delay and the node's Lease.
+        for round in (count("good")..).take(75) {
+            until("another lookup succeeds", || async { count("good") > round }).await;
+        }
+        assert_eq!(count("bad"), 0);
+        cluster.stop().await
+    }
+}
