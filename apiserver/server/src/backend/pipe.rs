@@ -24,10 +24,8 @@ pub(crate) async fn open(server: &Server, pod: &Value, port: u16) -> Result<Box<
     let mut agent = Agents::connect(server, &address).await?;
     let (namespace, name) =
         (fields::text(pod, "/metadata/namespace"), fields::text(pod, "/metadata/name"));
-    let failed = |error: &dyn std::fmt::Display| {
-        let text = format!("error trying to reach service: {error}");
-        Status::new(503, "ServiceUnavailable", &text)
-    };
+    let failed =
+        |error: &dyn std::fmt::Display| Status::new(503, "ServiceUnavailable", &error.to_string());
     let request = Request::get(format!("/pipe/{namespace}/{name}/{port}"))
         .header(header::HOST, &address.host)
         .header(header::CONNECTION, "Upgrade")
