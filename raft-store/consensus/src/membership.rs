@@ -143,6 +143,9 @@ impl MembershipChanges {
             if is_repeated {
                 return Ok(());
             }
+            if !self.is_voter() {
+                return Err(Error::NotLeader);
+            }
         }
         let membership = self.replica.membership();
         match change {
@@ -168,6 +171,11 @@ impl MembershipChanges {
                 self.write(ChangeMembers::SetNodes(BTreeMap::from([(id, new)])), true).await
             }
         }
+    }
+
+    /// A leader that has completed its own removal leads a little longer, but openraft allows it no further change.
+    fn is_voter(&self) -> bool {
+        self.replica.voters().contains(&self.replica.id)
     }
 
     /// Completes an interrupted change of voters. Any other change would keep a removed voter as a learner.
@@ -247,7 +255,7 @@ impl MembershipChanges {
             let is_new = membership.get_node(id).is_some_and(|node| node.auto_promote);
             is_new && self.replica.is_in_sync(*id)
         });
-        if let Some(id) = ready {
+        if let Some(id) = ready.filter(|_| self.is_voter()) {
             self.promote(id).await?;
             tracing::info!(member = format!("{id:x}"), "new member promoted to voter");
         }

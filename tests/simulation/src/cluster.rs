@@ -215,6 +215,9 @@ impl Cluster {
                 if why.contains("permanently removed") {
                     self.disabled.insert(at);
                 }
+                if !lost && why.contains("the core has stopped") {
+                    self.fail(format!("Raft panicked in m{at}"));
+                }
                 self.exits.insert(at, why);
             } else if self.endpoints.get(at).is_none()
                 && !self.excluded.contains(&at)
