@@ -172,6 +172,9 @@ async fn leadership_is_transferred_on_request() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_leader_transfers_leadership_and_only_to_voters() {
     let cluster = Cluster::start(3).await;
+    // A member that follows no leader yet may still campaign.
+    cluster.propose_until_done(0, "first").await;
+    cluster.wait_caught_up().await;
     let leader = cluster.leader().await;
     let follower = cluster.others(leader)[0];
     let to = cluster.id(follower);
