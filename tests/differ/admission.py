@@ -64,7 +64,7 @@ def quotas(s: Recorder) -> None:
 def pod_security(s: Recorder) -> None:
     def labels() -> Object:
         modes = [f'pod-security.kubernetes.io/{mode}' for mode in ('enforce', 'warn')]
-        return {**s.some(dict.fromkeys(modes, ['baseline', 'restricted']), 0.6), **s.some({f'{mode}-version': ['latest', 'v1.0', 'v1.21', 'v1.24', 'v1.30', 'v1.99'] for mode in modes}, 0.4)}
+        return {**s.some({mode: ['baseline', 'restricted'] for mode in modes}, 0.6), **s.some({f'{mode}-version': ['latest', 'v1.0', 'v1.21', 'v1.24', 'v1.30', 'v1.99'] for mode in modes}, 0.4)}
 
     s.create_namespace(labels())
     for name in 'abcde':

@@ -58,7 +58,7 @@ def sort_quoted(cause: Object) -> None:
             quoted = json.dumps(normalise(json.loads(json.loads(match[2]))), sort_keys=True)
         except ValueError:
             return
-        cause['message'] = f'{match[1]}{quoted}{match[3]}'
+        cause['message'] = match[1] + quoted + match[3].replace(f"'{json.loads(match[2])}'", '<document>')
 
 
 def normal(response: Response) -> Response:

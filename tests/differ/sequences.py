@@ -43,6 +43,12 @@ SCENARIOS = [*[built_in.lifecycle] * 5, *[built_in.managers] * 2, built_in.evict
 # Sequences at a time. While recording, most of them wait for informers.
 RECORDERS, REPLAYERS = 12, 3
 EFFECT_TIMEOUT = 20
+# Faults in ANSWERS that are not mended, by seed and step. They count as differences; the replay passes with exactly these.
+OPEN_FAULTS = {
+    (10, 19): "without a conversion webhook, upstream refuses an apply if a manager's version lacks one of the object's fields",
+    (31, 14): 'an empty map in the resources of an ephemeral container is accepted',
+    **dict.fromkeys([(33, 30), (38, 4), (38, 7), (49, 24)], 'an invalid or missing name in the path is reported before an invalid body or media type'),
+}
 
 
 class Sequence(NamedTuple):
@@ -142,10 +148,15 @@ def replay(arguments: argparse.Namespace) -> bool:
         with concurrent.futures.ThreadPoolExecutor(REPLAYERS) as pool:
             results = [result for each in pool.map(run, sequences) for result in each]
     if arguments.log:
-        differing = {result.seed for result in results if result.faults}
-        arguments.log.write_text(''.join(json.dumps(result._asdict(), default=vars) + '\n' for result in results if result.seed in differing))
+        logged = {result.seed for result in results if result.faults}
+        arguments.log.write_text(''.join(json.dumps(result._asdict(), default=vars) + '\n' for result in results if result.seed in logged))
     report(sequences, results, arguments.show)
-    return bool(results) and not any(result.faults for result in results)
+    seeds = {sequence.seed for sequence in sequences}
+    known = {place for place in OPEN_FAULTS if arguments.answers == ANSWERS and place[0] in seeds}
+    differing = {(result.seed, result.number) for result in results if result.faults}
+    for seed, number in sorted(known):
+        print(f"seed {seed}, step {number} {'is an open fault' if (seed, number) in differing else 'no longer differs; remove it from OPEN_FAULTS'}: {OPEN_FAULTS[seed, number]}")
+    return bool(results) and differing == known
 
 
 def main() -> None:

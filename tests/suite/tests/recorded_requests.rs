@@ -4,8 +4,17 @@ use std::process::Command;
 
 #[test]
 fn recorded_requests_get_the_responses_of_kube_apiserver() {
+    replay("tests/differ/run.py");
+}
+
+#[test]
+fn recorded_sequences_of_writes_store_the_objects_of_kube_apiserver() {
+    replay("tests/differ/sequences.py");
+}
+
+fn replay(script: &str) {
     let output = Command::new("python3")
-        .arg(harness::repository_file("tests/differ/run.py"))
+        .arg(harness::repository_file(script))
         .arg("replay")
         .arg(harness::binary())
         .output()
