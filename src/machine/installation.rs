@@ -91,6 +91,7 @@ pub(crate) async fn prepare() -> Result<()> {
 
 /// Removes the marker: this machine is completely set up.
 pub(crate) fn finish() -> Result<()> {
+    store_files::forbid_new_cluster()?;
     let marker = config(MARKER);
     std::fs::remove_file(&marker).with_context(|| format!("removing {}", marker.display()))
 }

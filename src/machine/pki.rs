@@ -143,8 +143,13 @@ pub(crate) fn write_shared(pki: &Path, name: &str, text: &[u8]) -> Result<()> {
 /// Loads the authority `ca` of a directory, or creates it.
 fn authority(dir: &Path, cn: &str) -> Result<Authority> {
     let (cert, key) = (dir.join("ca.crt"), dir.join("ca.key"));
-    if let (Ok(cert), Ok(key)) = (std::fs::read_to_string(&cert), std::fs::read_to_string(&key)) {
-        return Ok(Authority::from_pem(&cert, &key)?);
+    // Half an authority, as from an incomplete copy, must not be overwritten.
+    if cert.exists() || key.exists() {
+        let read = |path: &Path| {
+            stdx::file::read_text(path).with_context(|| format!("reading {}", path.display()))
+        };
+        let authority = Authority::from_pem(&read(&cert)?, &read(&key)?);
+        return authority.with_context(|| format!("certificate authority in {}", dir.display()));
     }
     let created = Authority::create(cn)?;
     write_secret(&key, created.key_pem().as_bytes())?;

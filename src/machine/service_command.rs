@@ -4,7 +4,7 @@ use anyhow::{Result, bail, ensure};
 use std::time::{Duration, Instant};
 
 use super::service::{self, Service, ServiceManager, System};
-use super::{address, health};
+use super::{address, health, store_files};
 use crate::terminal;
 
 /// Time for which a service must run and listen to count as started: its port may be another program's.
@@ -44,6 +44,10 @@ pub(crate) async fn run(Args { action }: Args) -> Result<()> {
     }
     if action == Action::Status {
         return health::print(&health::of_machine().await);
+    }
+    if action != Action::Stop {
+        // For machines that version 0.1.0 has set up: each upgrade passes here.
+        store_files::forbid_new_cluster()?;
     }
     services.retain(|service| action != Action::TryRestart || service.is_running());
     for service in &services {

@@ -51,6 +51,18 @@ fn has_content(dir: &Path) -> bool {
         .any(|entry| entry.file_name() != "lost+found")
 }
 
+/// Makes the first master refuse to start without its store. With the flags of `init` it would found an empty cluster,
+/// and nodes that reach it would stop their Pods.
+pub(super) fn forbid_new_cluster() -> Result<()> {
+    let path = files::config("server.yaml");
+    let Ok(text) = stdx::file::read_text(&path) else { return Ok(()) };
+    let edited = text.replace("\ninitial-cluster-state: new", "\ninitial-cluster-state: existing");
+    if edited == text || existing(&data_dir(&files::read_flags("server")?)).is_none() {
+        return Ok(());
+    }
+    files::write(&path, edited.as_bytes())
+}
+
 /// Moves the current store to a new directory, and returns that; `None` without a store.
 pub(super) fn set_aside(dir: &Path) -> Result<Option<PathBuf>> {
     if existing(dir).is_none() {

@@ -282,7 +282,7 @@ async fn failed_init_keeps_the_files_that_were_there() -> Result<()> {
     let site = Site::new().await?;
     let m1 = site.machine("m1", 1, 1).await?;
     install(&m1, None).await?;
-    m1.run("cd /var/lib/trireme; mkdir -p pki/etcd /etc/trireme; echo x | tee pki/etcd/ca.{crt,key} backup.db /etc/trireme/own").await?;
+    m1.run("cd /var/lib/trireme; mkdir -p pki/etcd /etc/trireme; echo x | tee pki/etcd/ca.key backup.db /etc/trireme/own").await?;
     let files = "find /var/lib/trireme /etc/trireme -type f -exec md5sum {} + | sort";
     let before = m1.run(files).await?;
     assert_fails(&m1, "trireme init --advertise-address 10.77.1.9", "doesn't have the address")
