@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-packages=(build-essential pkg-config clang libclang-dev mold ccache runc nftables iproute2 busybox-static docker-registry python3 ca-certificates curl)
+packages=(build-essential pkg-config clang libclang-dev mold ccache runc nftables iproute2 busybox-static docker-registry python3 openssl ca-certificates curl)
 missing=()
 for package in "${packages[@]}"; do
   dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
