@@ -15,6 +15,8 @@ use crate::{node, terminal};
 const GRACE_LABEL: &str = "io.kubernetes.pod.terminationGracePeriod";
 /// Default of `terminationGracePeriodSeconds`.
 const DEFAULT_GRACE: Duration = Duration::from_secs(30);
+/// Directory in which CSI drivers mount volumes. Only the drivers can release those.
+const CSI_MOUNTS: &str = "/var/lib/kubelet/pods";
 
 /// Data that `trireme uninstall` can keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -94,6 +96,7 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     network::clear().await.context("removing the Pod network")?;
     proxy::cleanup(proxy::TABLE).context("removing the nftables rules of Services")?;
     kept.retain(|path| path.symlink_metadata().is_ok());
+    note_data_elsewhere()?;
     // The configuration goes last: after an interruption it still says what to keep.
     for dir in [&files::state(), Path::new(LOG_DIR), Path::new(RUN_DIR), Path::new(CONFIG_DIR)] {
         let Ok(real) = dir.canonicalize() else { continue };
@@ -113,17 +116,38 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
+/// Names the data that stays because it is outside this program's directories.
+fn note_data_elsewhere() -> Result<()> {
+    let dirs = [vec![files::state(), NODE_DIR.into()], Keep::Volumes.paths(), Keep::Store.paths()];
+    for link in dirs.concat() {
+        if let Ok(target) = link.read_link() {
+            terminal::note(format!(
+                "  ! {} is a link: the files in {} stay",
+                link.display(),
+                target.display()
+            ));
+        }
+    }
+    if !runtime::mounts::at_and_below(Path::new(CSI_MOUNTS))?.is_empty() {
+        terminal::note(format!("  ! volumes of CSI drivers stay mounted below {CSI_MOUNTS}"));
+    }
+    Ok(())
+}
+
 /// Removes a directory recursively, except the paths to keep. Follows no symbolic link.
 fn remove(path: &Path, kept: &[PathBuf]) -> std::io::Result<()> {
     if kept.iter().any(|kept| kept == path) {
         return Ok(());
     }
     let is_dir = path.symlink_metadata().is_ok_and(|found| found.is_dir());
-    if is_dir {
-        std::fs::read_dir(path)?.try_for_each(|entry| remove(&entry?.path(), kept))?;
-    }
     if kept.iter().any(|kept| kept.starts_with(path)) {
-        return Ok(());
+        return match is_dir {
+            true => std::fs::read_dir(path)?.try_for_each(|entry| remove(&entry?.path(), kept)),
+            false => Ok(()),
+        };
+    }
+    if is_dir {
+        runtime::mounts::remove_contents(path)?;
     }
     let removed = if is_dir { std::fs::remove_dir(path) } else { std::fs::remove_file(path) };
     match removed {
