@@ -10,7 +10,7 @@ TRANSCRIPTS ?= $(SHARED)/transcripts
 # `-p trireme` keeps the features of all dependencies unified, which avoids recompiling them.
 CARGO_TEST := cargo test --locked -p trireme
 # Tests of a file run in parallel: they share a cluster, or wait for their turn to start one.
-SUITE := $(CARGO_TEST) -p suite --test '*' -- --test-threads=16
+SUITE := $(CARGO_TEST) -p suite --test '*' --no-fail-fast -- --test-threads=16
 
 .DEFAULT_GOAL := help
 .PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package

@@ -37,4 +37,4 @@ grep -v -e '^ *\(Checking\|Compiling\|Running\) ' -e '^running 0 tests' -e ' 0 p
 
 echo "==> unit tests and source layout"
 # Many of them wait for elections or the disk, so more run at once than there are processors.
-"${unit[@]}" -- --test-threads=$(($(nproc) + 2)) --skip "$simulation" --skip "$month"
+"${unit[@]}" --no-fail-fast -- --test-threads=$(($(nproc) + 2)) --skip "$simulation" --skip "$month"
