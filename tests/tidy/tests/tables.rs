@@ -27,7 +27,16 @@ const TABLES: &[Table] = &[
         name: "PLUGINS",
         rows: "apiserver/server/src/admission/mod.rs",
         directory: "apiserver/server/src/admission",
-        other: &["conditions", "expressions", "lookup", "matching", "mod", "resources", "tests"],
+        other: &[
+            "conditions",
+            "configuration",
+            "expressions",
+            "lookup",
+            "matching",
+            "mod",
+            "resources",
+            "tests",
+        ],
     },
     Table {
         name: "PLUGINS",
