@@ -12,6 +12,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("chrono-tz", &[]),
     ("rocksdb-cpp", &[]),
     ("fuzz", &[]),
+    ("requirements", &[]),
     ("proto", &["stdx"]),
     ("consensus", &["stdx", "proto"]),
     ("store", &["stdx", "proto", "consensus"]),
