@@ -4,7 +4,7 @@
     definitions.py BINARY [--count N]
 
 Each definition has one version with a schema of 155 fields in three levels, as an operator's usually has. Build the real server with
-`shared/oracles/build.sh etcd kube-apiserver`.
+`tests/oracles/build.sh etcd kube-apiserver`.
 """
 import argparse
 import pathlib

@@ -5,7 +5,7 @@
     run.py record [--seeds N] [--from N] [--answers FILE]                 writes the responses of the real one
     run.py replay BINARY [--answers FILE] [--differing FILE]              compares with these; needs no other server
 
-Build the real server with `shared/oracles/build.sh etcd kube-apiserver`. Exit code 1: the responses differ.
+Build the real server with `tests/oracles/build.sh etcd kube-apiserver`. Exit code 1: the responses differ.
 """
 import argparse
 import collections

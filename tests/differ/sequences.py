@@ -5,7 +5,7 @@
     sequences.py replay BINARY [--only SCENARIO|SEED...] [--answers FILE] [--log FILE]
 
 Each sequence has a namespace, users and an API group of its own. Its replay ends at the first write whose result
-differs. Build the real server with `shared/oracles/build.sh etcd kube-apiserver`. Exit code 1: the responses differ.
+differs. Build the real server with `tests/oracles/build.sh etcd kube-apiserver`. Exit code 1: the responses differ.
 """
 import argparse
 import collections

@@ -187,7 +187,7 @@ def credentials(directory: pathlib.Path, users: Sequence[str]) -> str:
 
 
 def start_real(processes: Processes, users: Sequence[str] = ()) -> Server:
-    """Starts etcd and kube-apiserver, built by `shared/oracles/build.sh etcd kube-apiserver`."""
+    """Starts etcd and kube-apiserver, built by `tests/oracles/build.sh etcd kube-apiserver`."""
     home = processes.directory
     token = credentials(home, users)
     api, client, peer = free_ports(3)

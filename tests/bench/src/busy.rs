@@ -1,6 +1,6 @@
 //! Elections and pauses of writes while other programs load the processors or the disk. No member fails, so no
 //! election is necessary. Measured for three masters, for three members of the store alone, and for etcd, if
-//! `shared/oracles/build.sh etcd` has built it.
+//! `tests/oracles/build.sh etcd` has built it.
 
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, Options, Writer, until};
@@ -61,7 +61,7 @@ pub(crate) async fn run() -> Result<()> {
     let ours = Rival::trireme();
     let theirs = store::tools().ok().map(|tools| Rival::etcd(&tools));
     if theirs.is_none() {
-        println!("no etcd to compare with: run shared/oracles/build.sh etcd");
+        println!("no etcd to compare with: run tests/oracles/build.sh etcd");
     }
     for load in [Load::Processors, Load::Disk] {
         print("three masters", load, &masters(load).await?);

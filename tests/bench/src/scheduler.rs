@@ -1,5 +1,5 @@
 //! Comparison of our scheduler with `kube-scheduler`, on workloads in the shape of upstream's `scheduler_perf`.
-//! `shared/oracles/build.sh kube-scheduler` builds it.
+//! `tests/oracles/build.sh kube-scheduler` builds it.
 //!
 //! Each scheduler is a process of its own, without a limit on requests, in front of a new `trireme apiserver`. The Pods
 //! exist when it starts. The rate is taken from the first binding to the last, so it includes the API server's work for

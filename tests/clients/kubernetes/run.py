@@ -7,7 +7,7 @@
 
 replay: all recorded transcripts on each; prints passed/failed per file, and the cases that pass on
 etcd but not on ours. With --kill, the leader of the store is killed at that interval.
-Needs `shared/oracles/build.sh etcd kube-apiserver kubectl kube-controller-manager kube-scheduler`.
+Needs `tests/oracles/build.sh etcd kube-apiserver kubectl kube-controller-manager kube-scheduler`.
 """
 import argparse, contextlib, json, os, pathlib, shutil, signal, subprocess, sys, tempfile, time
 
@@ -186,7 +186,7 @@ def main():
     options = ask.parse_args(mine)
     options.rest = rest
     if missing():
-        sys.exit(f'SKIPPED: shared/oracles/build.sh has not built {", ".join(missing())}')
+        sys.exit(f'SKIPPED: tests/oracles/build.sh has not built {", ".join(missing())}')
     work = pathlib.Path(options.keep or tempfile.mkdtemp(prefix='trireme-kubernetes-')).resolve()
     work.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # also terminates child processes

@@ -2,7 +2,7 @@
 # Compares a real kube-apiserver 1.37 on three members of our store with one on etcd: run.sh BINARY [PART...]
 # Parts: replay (all recorded transcripts), killed (the same while the leader is killed every 4 s), storage
 # (storage tests of k8s.io/apiserver), bench. Default: all except bench. Arguments after -- are for run.py.
-# Builds the upstream programs with shared/oracles/build.sh (Go; 10 minutes the first time). Fails if a test passes
+# Builds the upstream programs with tests/oracles/build.sh (Go; 10 minutes the first time). Fails if a test passes
 # on etcd and not on ours, or if no test could run.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")

@@ -1,6 +1,6 @@
 //! Snapshots restored by etcd, and etcd's snapshots and databases restored by this store.
 //!
-//! Needs etcd, etcdctl and etcdutl in `TRIREME_ORACLES`, or where `shared/oracles/build.sh` puts them
+//! Needs etcd, etcdctl and etcdutl in `TRIREME_ORACLES`, or where `tests/oracles/build.sh` puts them
 //! below the home directory. Without them each test prints that it was skipped.
 
 #![allow(clippy::print_stdout, reason = "skipped tests are printed")]

@@ -1,5 +1,5 @@
 //! Comparison of our API server with kube-apiserver and etcd: processor time of all server processes per request, and
-//! their memory. `shared/oracles/build.sh etcd kube-apiserver` builds the programs.
+//! their memory. `tests/oracles/build.sh etcd kube-apiserver` builds the programs.
 
 mod lists;
 mod load;

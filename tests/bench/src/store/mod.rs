@@ -1,6 +1,6 @@
 //! Comparison of our store with etcd: three members of each on the same disk, loaded in turn by etcd's unmodified
 //! `benchmark` while the others are frozen. Prints a table of ratios. [`run_floor`] adds the mock of `tests/floor` as a
-//! third store. `shared/oracles/build.sh etcd` builds etcd and its benchmark in a minute.
+//! third store. `tests/oracles/build.sh etcd` builds etcd and its benchmark in a minute.
 //!
 //! Members and load generator share the processors of this machine, so every figure includes the load generator's CPU
 //! time.
@@ -172,7 +172,7 @@ pub(crate) async fn run_floor() -> Result<()> {
     Ok(())
 }
 
-/// Directory of the programs that `shared/oracles/build.sh` builds.
+/// Directory of the programs that `tests/oracles/build.sh` builds.
 fn oracles() -> PathBuf {
     let home = std::env::var_os("HOME").map(PathBuf::from).unwrap_or_default();
     let oracles = std::env::var_os("ORACLES").map(PathBuf::from);
@@ -183,7 +183,7 @@ fn oracles() -> PathBuf {
 pub(crate) fn program(name: &str) -> Result<PathBuf> {
     let path = oracles().join(name);
     if !path.exists() {
-        bail!("no {}: run shared/oracles/build.sh {name}", path.display());
+        bail!("no {}: run tests/oracles/build.sh {name}", path.display());
     }
     Ok(path)
 }
