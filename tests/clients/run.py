@@ -24,6 +24,7 @@ PROGRAMS = {
     'etcd_client': 'crate etcd-client: its own tests',
     'python_etcd3': 'PyPI etcd3: its own tests',
     'etcd_tests': "etcd's end-to-end tests",
+    'mixed_versions': 'store members of this build and of the last release in one cluster',
     'patroni': 'Patroni and PostgreSQL: who leads when something dies',
     'coredns': 'the DNS tests of the suite with CoreDNS',
     'metrics_server': 'metrics-server: kubectl top and an autoscaled Deployment',
