@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Builds release/trireme, release/bench and release/floor in the target directory.
 #
-# The program is compiled twice: with counters, to run `bench training`, and then with their profile. The compiler
+# With PGO=yes the program is compiled twice: with counters, to run `bench training`, and then with their profile. The compiler
 # optimises the frequent paths, and the linker puts functions together that the same processes run, so that a process maps
-# fewer pages of the file. PGO=no compiles once, without a profile.
+# fewer pages of the file.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+
+case ${PGO:=no} in yes | no) ;; *) echo "error: PGO is yes or no, not $PGO" >&2; exit 2 ;; esac
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-$HOME/.cache/trireme/target}")
 export CARGO_TARGET_DIR=$target
@@ -52,12 +54,12 @@ train() {
 }
 
 flags=()
-if [ "${PGO:-yes}" != no ]; then
+if [ "$PGO" = yes ]; then
   [ -x "$tools/llvm-profdata" ] || rustup component add llvm-tools || {
     echo "error: the toolchain's llvm-tools are missing; PGO=no builds without them" >&2
     exit 1
   }
-  echo "==> 1/3: building with counters (times: docs/figures.md)"
+  echo "==> 1/3: building with counters (times: docs/reference/benchmarks.md)"
   build "-Cprofile-generate=$profile/raw" $counters
   echo "==> 2/3: training"
   is_trained || train
@@ -70,7 +72,7 @@ fi
 build "${flags[@]}"
 install -D --strip -t "$target/release" "$built/trireme" "$built/bench" "$built/floor"
 echo "==> built $target/release/trireme"
-if [ "${PGO:-yes}" != no ] && [ ${#flags[@]} = 0 ]; then
+if [ "$PGO" = yes ] && [ ${#flags[@]} = 0 ]; then
   # As for root in a container that may not create network namespaces.
   echo "warning: the training failed (see above): this binary has no profile and is slower" >&2
 fi

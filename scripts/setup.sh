@@ -1,29 +1,151 @@
 #!/usr/bin/env bash
-# Installs the build and runtime dependencies on Debian: system packages, and Rust if missing.
-# Non-interactive and idempotent.
+# Installs what is missing for a purpose: setup.sh [build|dev|test|package]. The Makefile puts $TOOLS/bin and Rust on the PATH.
+#
+# System packages come from apt, Rust from rustup; the other programs go to $TOOLS/bin. Nothing starts a daemon.
+# Whatever can't be installed is named. That is an error only if the build needs it: tests skip what they can't run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-packages=(build-essential pkg-config clang libclang-dev mold ccache runc nftables iproute2 busybox-static docker-registry python3 openssl ca-certificates curl)
-missing=()
-for package in "${packages[@]}"; do
-  dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
-done
-command -v kubectl >/dev/null || missing+=(kubernetes-client)
+purpose=${1:-test}
+tools=${TOOLS:-${CARGO_TARGET_DIR:-$HOME/.cache/trireme/target}/tools}
+PATH=$tools/bin:${CARGO_HOME:-$HOME/.cargo}/bin:$PATH
+KUBECTL_VERSION=v1.37.2
+RUST_VERSION=$(sed -n 's/^channel = "\(.*\)"$/\1/p' rust-toolchain.toml)
+mkdir -p "$tools/bin"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
 
-as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
+has() { command -v "$1" >/dev/null; }
+is_root() { [ "$(id -u)" = 0 ]; }
+is_for() { [[ " $* " == *" $purpose "* ]]; }
+download() { curl --proto '=https' --tlsv1.2 --connect-timeout 20 -fsSL -o "$2" "$1"; }
 
-if [ ${#missing[@]} -gt 0 ]; then
-  echo "==> installing ${missing[*]}"
-  as_root apt-get update -qq
-  as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
+has_libclang() {
+  [ -n "${LIBCLANG_PATH:-}" ] || grep -qE 'libclang(-[0-9]+)?\.so' <<<"$(ldconfig -p 2>/dev/null)" || has llvm-config
+}
+
+# The distribution's own Rust is usually too old.
+has_rust() {
+  local version
+  version=$(RUSTUP_AUTO_INSTALL=0 cargo --version 2>/dev/null | cut -d' ' -f2) &&
+    printf '%s\n' "$RUST_VERSION" "$version" | sort -C -V
+}
+
+# Sets `required` and `optional` to the Debian packages of what is missing.
+find_missing() {
+  required=() optional=()
+  { has cc && has c++ && has objcopy; } || required+=(build-essential)
+  has_libclang || required+=(libclang-dev)
+  # Clang compiles RocksDB faster than GCC, and ccache only once.
+  has clang++ || optional+=(clang)
+  has ccache || optional+=(ccache)
+  has curl || optional+=(curl ca-certificates)
+  if is_for dev test && is_root; then
+    has runc || optional+=(runc)
+    has nft || optional+=(nftables)
+    has ip || optional+=(iproute2)
+    { has busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; } || optional+=(busybox-static)
+  fi
+  if is_for test package; then
+    has python3 || required+=(python3)
+  fi
+  if is_for test; then
+    python3 -c 'import ensurepip' 2>/dev/null || optional+=(python3-venv)
+    has openssl || optional+=(openssl)
+    has zstd || optional+=(zstd)
+    has ps || optional+=(procps)
+    [ -d /usr/share/zoneinfo ] || optional+=(tzdata)
+  fi
+}
+
+apt_as_root() {
+  local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=120 "$@")
+  if is_root; then
+    "${apt[@]}"
+  elif [ -t 0 ]; then
+    has sudo && sudo "${apt[@]}"
+  else
+    has sudo && sudo -n "${apt[@]}"
+  fi
+}
+
+install_packages() {
+  find_missing
+  local missing=("${required[@]}" "${optional[@]}")
+  if [ ${#missing[@]} -gt 0 ] && has apt-get; then
+    echo "==> installing ${missing[*]}"
+    # One broken source fails the update, but the others may have the packages.
+    apt_as_root update || true
+    apt_as_root install -y --no-install-recommends "${missing[@]}" || true
+    find_missing
+  fi
+  [ ${#optional[@]} = 0 ] || echo "note: going on without ${optional[*]} (names of Debian's packages)" >&2
+  if [ ${#required[@]} -gt 0 ]; then
+    echo "error: missing: ${required[*]} (names of Debian's packages). Install them as root and try again." >&2
+    exit 1
+  fi
+}
+
+install_rust() {
+  echo "==> installing Rust $RUST_VERSION for this user"
+  if ! has rustup; then
+    download https://sh.rustup.rs "$work/rustup.sh" &&
+      sh "$work/rustup.sh" -y --profile minimal --default-toolchain none --no-modify-path || return
+  fi
+  rustup toolchain install "$RUST_VERSION" --profile minimal --component clippy,rustfmt --no-self-update && has_rust
+}
+
+# Renames, so that an interrupted run leaves no partial program.
+add_tool() { install "$1" "$tools/partial" && mv "$tools/partial" "$tools/bin/${1##*/}"; }
+
+# unpack PACKAGE PROGRAM: takes one program from a Debian package, whose installation might start a daemon.
+unpack() (
+  has apt-get && cd "$work" || exit
+  echo "==> unpacking $2 from Debian's package"
+  local get=(apt-get -qq -o APT::Sandbox::User=root download "$1")
+  "${get[@]}" 2>/dev/null || { apt_as_root update; "${get[@]}"; } || exit
+  dpkg-deb -x "$1"_*.deb "$1" && add_tool "$1/usr/bin/$2"
+)
+
+install_kubectl() {
+  local arch url
+  arch=$(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')
+  url=https://dl.k8s.io/release/$KUBECTL_VERSION/bin/linux/$arch/kubectl
+  echo "==> downloading kubectl $KUBECTL_VERSION"
+  download "$url" "$work/kubectl" && download "$url.sha256" "$work/sum" &&
+    sha256sum --check --quiet <<<"$(cat "$work/sum")  $work/kubectl" && add_tool "$work/kubectl"
+}
+
+install_linters() {
+  echo "==> installing ruff, mypy and shellcheck"
+  python3 -m venv --clear "$tools/linters" &&
+    "$tools/linters/bin/pip" install -q -r scripts/linters.txt &&
+    ln -sf -t "$tools/bin" ../linters/bin/{ruff,mypy,shellcheck} &&
+    cp scripts/linters.txt "$tools/linters/"
+}
+
+# Clones share the target directory, and Cargo compares only times: it would take another clone's newer build for ours.
+claim_target_directory() {
+  if [ -f "$tools/checkout" ] && [ "$(cat "$tools/checkout")" != "$(pwd -P)" ]; then
+    find . -name target -prune -o \( -name '*.rs' -o -name '*.proto' \) -exec touch {} +
+  fi
+  pwd -P >"$tools/checkout"
+}
+
+if ! is_for build dev test package; then
+  echo "usage: setup.sh [build|dev|test|package]" >&2
+  exit 2
 fi
-
-if ! command -v cargo >/dev/null && [ ! -x "$HOME/.cargo/bin/cargo" ]; then
-  echo "==> installing Rust for this user"
-  curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --profile minimal --no-modify-path
-fi
-if ! command -v cargo >/dev/null; then
-  echo "error: cargo is in ~/.cargo/bin but not on the PATH: run  . ~/.cargo/env  and try again" >&2
+install_packages
+if ! has_rust && ! install_rust; then
+  echo "error: missing: Rust $RUST_VERSION or later. Install it (https://rustup.rs) and try again." >&2
   exit 1
 fi
+if is_for dev test; then
+  has kubectl || install_kubectl || echo "note: going on without kubectl" >&2
+fi
+if is_for test; then
+  has docker-registry || unpack docker-registry docker-registry || echo "note: going on without docker-registry" >&2
+  cmp -s scripts/linters.txt "$tools/linters/linters.txt" || install_linters || echo "note: the linters were not installed" >&2
+fi
+claim_target_directory
