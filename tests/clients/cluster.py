@@ -152,11 +152,11 @@ def condition_of(found: Object, condition: str) -> str | None:
 
 
 def missing_programs(*programs: str) -> str | None:
-    """Reason why a program with Pods can't run here."""
+    """First missing requirement of a program with Pods."""
     for program in programs:
         if not shutil.which(program):
-            return f'{program} is missing'
-    return 'containers need root' if os.geteuid() != 0 else None
+            return program
+    return 'root' if os.geteuid() != 0 else None
 
 
 def module(path: str, version: str) -> str:

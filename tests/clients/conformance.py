@@ -46,9 +46,9 @@ def prepare(cache: str) -> str | None:
     """Builds the tests, kubectl and the images; returns what is missing."""
     for program in ('go', 'cc', 'mmdebstrap', 'busybox'):
         if not shutil.which(program):
-            return f'{program} is missing'
+            return program
     if os.geteuid() != 0:
-        return 'containers need root'
+        return 'root'
     os.makedirs(path(cache, ''), exist_ok=True)
     major, minor, _ = VERSION.lstrip('v').split('.')
     variables = [f'-X k8s.io/{package}/version.{variable}' for package in ('component-base', 'client-go/pkg')

@@ -21,9 +21,9 @@ def archive(cache):
 def prepare(cache):
     """Builds CoreDNS, its image and the tests; returns what is missing."""
     if not shutil.which('go'):
-        return 'Go is missing'
+        return 'go'
     if os.geteuid() != 0:
-        return 'containers need root'
+        return 'root'
     folder = os.path.dirname(archive(cache))
     os.makedirs(folder, exist_ok=True)
     program = os.path.join(folder, 'coredns')

@@ -43,9 +43,9 @@ def upstream_manifests() -> str:
 def prepare(cache: str) -> str | None:
     """Builds the programs, their image and the tests; returns what is missing."""
     if not shutil.which('go'):
-        return 'Go is missing'
+        return 'go'
     if os.geteuid() != 0:
-        return 'containers need root'
+        return 'root'
     folder = Path(archive(cache)).with_name('bin')
     folder.mkdir(parents=True, exist_ok=True)
     environment = {**os.environ, 'CGO_ENABLED': '0'}

@@ -2,12 +2,16 @@
 
 mmdebstrap makes the system. It boots in namespaces, without any program of this machine.
 """
+import contextlib
+import glob
 import json
 import os
-import re
 import shutil
 import subprocess
+import tempfile
 import time
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import run as runner
 import members
@@ -15,6 +19,8 @@ import members
 REPOSITORY = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 UNITS = ['trireme-server', 'trireme-node']
 KUBECTL = 'kubectl --kubeconfig /var/lib/trireme/admin.conf'
+# Programs that make the system and the package, with their own packages.
+TOOLS = {'mmdebstrap': 'mmdebstrap', 'dpkg-shlibdeps': 'dpkg-dev'}
 # Name of the machine and of its cgroup.
 NAME = 'trireme-debian'
 # Seconds until a condition must be met.
@@ -70,21 +76,28 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin /lib/systemd/systemd
 '''
 
 
+def build_package(path: str) -> None:
+    """Writes the Debian package of the binary under test."""
+    with tempfile.TemporaryDirectory() as dist:
+        environment = {**os.environ, 'TRIREME': runner.find_binary(None), 'DIST': dist,
+                       'DPKG_DEB_COMPRESSOR_TYPE': 'gzip', 'DPKG_DEB_COMPRESSOR_LEVEL': '1'}
+        script = os.path.join(REPOSITORY, 'scripts', 'package.sh')
+        subprocess.run([script], env=environment, stdout=subprocess.DEVNULL, check=True)
+        [package] = glob.glob(os.path.join(dist, '*.deb'))
+        shutil.copyfile(package, path)
+
+
 def prepare(cache):
     """Packages the program and installs it on a new system; returns what is missing."""
     if os.geteuid() != 0:
-        return 'namespaces need root'
-    missing = members.install({'mmdebstrap': 'mmdebstrap'})
+        return 'root'
+    missing = members.install(TOOLS)
     if missing:
         return missing
-    environment = {**os.environ, 'TRIREME': runner.find_binary(None), 'DPKG_DEB_COMPRESSOR_TYPE': 'gzip'}
-    package = os.path.join(REPOSITORY, 'scripts', 'package.sh')
-    said = subprocess.run([package], env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
-    deb = os.path.join(REPOSITORY, re.search('==> (.*[.]deb)', said).group(1))
     root = os.path.join(cache, 'debian')
     shutil.rmtree(root, ignore_errors=True)
     named = os.path.join(cache, 'trireme.deb')
-    shutil.copyfile(deb, named)
+    build_package(named)
     # mmdebstrap turns off recommended packages, which apt installs by default.
     install = ('chroot "$1" env DEBIAN_FRONTEND=noninteractive '
                'apt-get install -y -o APT::Install-Recommends=true /opt/trireme.deb')
@@ -125,9 +138,9 @@ class Machine:
                               timeout=TIMEOUT, cwd='/').stdout
 
 
-def until(condition, is_met):
+def until(condition, is_met, timeout=TIMEOUT, interval=0.2):
     """Waits for a condition; a command that fails does not meet it."""
-    end = time.monotonic() + TIMEOUT
+    end = time.monotonic() + timeout
     while True:
         error = None
         try:
@@ -137,7 +150,7 @@ def until(condition, is_met):
             error = getattr(problem, 'output', None) or problem
         if time.monotonic() > end:
             raise TimeoutError(f'{condition}: {error}')
-        time.sleep(0.2)
+        time.sleep(interval)
 
 
 def dns_pods(machine):
@@ -203,20 +216,28 @@ SCENARIOS = [units_are_valid, init_starts_the_units, killed_services_restart_bes
              upgrade_restarts_the_services_only, cluster_starts_at_boot, uninstall_leaves_nothing]
 
 
-def run(context):
-    """Boots the system and runs the scenarios; stops at the first failure."""
-    machine = Machine(os.path.join(context.cache, 'debian'))
-    machine.boot()
+def run_scenarios(machine: Any, scenarios: Sequence[Callable[[Any], None]], directory: str) -> tuple[int, int]:
+    """Runs scenarios up to the first failure, which saves the journal, and powers the machine off."""
     passed = 0
     try:
-        for scenario in SCENARIOS:
+        for scenario in scenarios:
             start = time.monotonic()
             scenario(machine)
             passed += 1
             print(f'{scenario.__name__}: {time.monotonic() - start:.1f} s', flush=True)
-    except subprocess.CalledProcessError as error:
-        print(f'{scenario.__name__}: {error.cmd[-1]}\n{error.output}')
+    except (subprocess.SubprocessError, AssertionError, TimeoutError) as error:
+        is_command = isinstance(error, subprocess.CalledProcessError)
+        print(f'{scenario.__name__}:', f'{error.cmd[-1]}\n{error.output}' if is_command else error)
+        with contextlib.suppress(subprocess.SubprocessError), open(os.path.join(directory, 'journal'), 'w') as file:
+            file.write(machine.run('journalctl'))
         return passed, 1
     finally:
         machine.power_off()
     return passed, 0
+
+
+def run(context):
+    """Boots the system and runs the scenarios."""
+    machine = Machine(os.path.join(context.cache, 'debian'))
+    machine.boot()
+    return run_scenarios(machine, SCENARIOS, context.directory)

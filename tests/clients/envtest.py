@@ -15,7 +15,7 @@ def program(cache):
 def prepare(cache):
     """Compiles the tests; returns what is missing."""
     if not shutil.which('go'):
-        return 'Go is missing'
+        return 'go'
     subprocess.run(['go', 'test', '-c', '-o', program(cache), '.'], cwd=HERE, check=True)
     return None
 

@@ -37,14 +37,14 @@ def prepare(cache):
     metadata = subprocess.run([cargo, 'metadata', '--format-version=1'], cwd=probe, capture_output=True, text=True)
     found = re.search(rf'"manifest_path":"([^"]*/etcd-client-{re.escape(VERSION)})/Cargo.toml"', metadata.stdout)
     if not found:
-        return f'the crate could not be downloaded: {metadata.stderr.strip()[-300:]}'
+        raise RuntimeError(f'the crate could not be downloaded: {metadata.stderr.strip()[-300:]}')
     source = os.path.join(home, 'source')
     shutil.rmtree(source, ignore_errors=True)
     shutil.copytree(found[1], source)
     print(f'==> building the tests of etcd-client {VERSION}', flush=True)
     built = subprocess.run([cargo, 'test', '--no-run', '--locked', '--target-dir', os.path.join(home, 'target')], cwd=source)
     if built.returncode:
-        return 'its tests could not be built'
+        raise RuntimeError('its tests could not be built')
     open(done, 'w').close()
     return None
 

@@ -62,14 +62,14 @@ def prepare(cache):
     """Downloads the module with Go and builds its suites, etcdctl and etcdutl."""
     go = shutil.which('go') or '/usr/local/go/bin/go'
     if not os.path.exists(go):
-        return 'Go is missing, which builds the tests'
+        return 'go'
     done = os.path.join(home(cache), 'is-built')
     if os.path.exists(done):
         return None
     found = subprocess.run([go, 'mod', 'download', '-json', f'{MODULE}@{VERSION}'], capture_output=True, text=True)
     directory = re.search(r'"Dir": "([^"]+)"', found.stdout)
     if not directory:
-        return f'the module could not be downloaded: {(found.stdout + found.stderr).strip()[-300:]}'
+        raise RuntimeError(f'the module could not be downloaded: {(found.stdout + found.stderr).strip()[-300:]}')
     source = os.path.join(home(cache), 'source')
     shutil.rmtree(source, ignore_errors=True)
     shutil.copytree(directory[1], source)
@@ -89,7 +89,7 @@ def prepare(cache):
               for name in ('etcdctl', 'etcdutl')]
     for step in steps:
         if subprocess.run([go, *step], cwd=source).returncode:
-            return f'go {step[0]} failed'
+            raise RuntimeError(f'go {step[0]} failed')
     open(done, 'w').close()
     return None
 

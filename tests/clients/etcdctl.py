@@ -67,14 +67,14 @@ def tool(name, variable):
 
 
 def etcdctl():
-    """Returns etcdctl in the version of the recordings, or the reason why it is missing."""
+    """Returns etcdctl in the version of the recordings, or the missing requirement."""
     path = tool('etcdctl', 'ETCDCTL')
     if not path:
-        return None, f'no etcdctl: build etcd {VERSION} and set ETCDCTL to its etcdctl'
+        return None, f'etcdctl {VERSION} (tests/oracles/build.sh etcd)'
     said = subprocess.run([path, 'version'], capture_output=True, text=True).stdout
     found = re.search(r'version: (\S+)', said)
     if not found or found[1] != VERSION:
-        return None, f'{path} is {found and found[1]}, not {VERSION}'
+        return None, f'etcdctl {VERSION} (tests/oracles/build.sh etcd); {path} is {found and found[1]}'
     return path, None
 
 

@@ -208,16 +208,26 @@ def free_ports(count: int) -> int:
 
 
 def install(programs: dict[str, str]) -> str | None:
-    """Installs the Debian packages of missing programs; returns what could not be installed."""
+    """Installs the Debian packages of missing programs; returns what is missing if that takes apt or root."""
     missing = [package for program, package in programs.items() if not shutil.which(program)]
-    if not missing:
-        return None
-    print(f'==> installing {" ".join(missing)}', flush=True)
-    for command in (['apt-get', 'update', '-qq'], ['apt-get', 'install', '-y', '-qq', *missing]):
-        env = {**os.environ, 'DEBIAN_FRONTEND': 'noninteractive'}
-        if subprocess.run(command, env=env, stdout=subprocess.DEVNULL).returncode:
-            return f'{" ".join(missing)} could not be installed'
+    if missing and not can_install():
+        return ', '.join(missing)
+    if missing:
+        install_packages(missing)
     return None
+
+
+def can_install() -> bool:
+    """Whether this user can install Debian packages."""
+    return os.geteuid() == 0 and shutil.which('apt-get') is not None
+
+
+def install_packages(packages: list[str]) -> None:
+    """Installs Debian packages without the recommended ones, among which are daemons."""
+    print(f'==> installing {" ".join(packages)}', flush=True)
+    env = {**os.environ, 'DEBIAN_FRONTEND': 'noninteractive'}
+    for command in (['update'], ['install', '-y', '--no-install-recommends', *packages]):
+        subprocess.run(['apt-get', '-qq', *command], env=env, stdout=subprocess.DEVNULL, check=True)
 
 
 def certificates(directory: str) -> None:

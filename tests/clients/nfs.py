@@ -46,7 +46,7 @@ exec sleep infinity
 def prepare(cache: str) -> str | None:
     """Installs Debian for the machine; returns what is missing."""
     if os.uname().machine != 'x86_64':
-        return 'the machine is an x86-64 one'
+        return 'an x86-64 machine'
     missing = missing_programs('kubectl', 'busybox') or members.install(
         {'mmdebstrap': 'mmdebstrap', 'qemu-system-x86_64': 'qemu-system-x86', 'mkfs.ext4': 'e2fsprogs'})
     root = os.path.join(cache, 'nfs')

@@ -25,7 +25,7 @@ import time
 import urllib.error
 import urllib.request
 
-from members import Members, until
+from members import Members, can_install, install_packages, until
 
 VERSION = '4.1.5'
 USER = 'postgres'
@@ -36,23 +36,35 @@ PROMOTED = TTL + 2 * LOOP + 25
 PYTHON = '/usr/bin/python3'  # Also executable for the user of PostgreSQL.
 
 
+def install_postgresql() -> None:
+    """Installs PostgreSQL without the database that Debian would create, and start now and at every boot."""
+    setting = '/etc/postgresql-common/createcluster.d/trireme-tests.conf'
+    os.makedirs(os.path.dirname(setting), exist_ok=True)
+    with open(setting, 'w') as file:
+        file.write('create_main_cluster = false\n')
+    try:
+        install_packages(['postgresql', 'python3-venv'])
+    finally:
+        os.remove(setting)
+
+
 def prepare(cache):
     """Installs PostgreSQL from Debian, and Patroni from PyPI into a virtual environment."""
+    if os.geteuid() != 0:
+        return 'root'
     home = os.path.join(cache, f'patroni-{VERSION}')
     done = os.path.join(home, 'is-ready')
     if not glob.glob('/usr/lib/postgresql/*/bin/postgres'):
-        print('==> installing postgresql', flush=True)
-        env = {**os.environ, 'DEBIAN_FRONTEND': 'noninteractive'}
-        for command in (['update', '-qq'], ['install', '-y', '-qq', 'postgresql', 'python3-venv']):
-            if subprocess.run(['apt-get', *command], env=env, stdout=subprocess.DEVNULL).returncode:
-                return 'PostgreSQL could not be installed'
+        if not can_install():
+            return 'postgresql'
+        install_postgresql()
     if os.path.exists(done):
         return None
     if subprocess.run([PYTHON, '-m', 'venv', '--clear', os.path.join(home, 'venv')]).returncode:
-        return 'no environment could be made: python3-venv is missing'
+        return 'python3-venv'
     pip = [os.path.join(home, 'venv', 'bin', 'python'), '-m', 'pip', '--disable-pip-version-check', 'install', '-q']
     if subprocess.run([*pip, f'patroni[etcd3]=={VERSION}', 'psycopg2-binary']).returncode:
-        return 'Patroni could not be installed'
+        raise RuntimeError('Patroni could not be installed')
     open(done, 'w').close()
     return None
 

@@ -38,7 +38,7 @@ def prepare(cache):
     for arguments in (['install', '-q', *PINNED], ['download', '-q', '--no-deps', '--no-binary=:all:', '--no-build-isolation', '-d', home,
                                                   f'etcd3=={VERSION}']):
         if subprocess.run([python, '-m', 'pip', '--disable-pip-version-check', *arguments]).returncode:
-            return f'pip {arguments[0]} failed'
+            raise RuntimeError(f'pip {arguments[0]} failed')
     with tarfile.open(os.path.join(home, f'etcd3-{VERSION}.tar.gz')) as archive:
         archive.extractall(home)
     with open(done, 'w') as file:

@@ -2,11 +2,11 @@
 """Runs etcd clients on a three-member store, and software for Kubernetes on test clusters: run.py [--quick] [PROGRAM...].
 
 Each runs in new network, PID and mount namespaces, so that it can use etcd's ports and leaves nothing behind. Its sources
-and dependencies are downloaded and built before, into $CLIENTS_CACHE (~/.cache/trireme/clients). The last line of every
-program is `N passed, N failed`.
+and dependencies are downloaded and built before, into $CLIENTS_CACHE (~/.cache/trireme/clients). Each program ends with the
+line `test NAME ... ok` or `FAILED`, and the next one runs in either case.
 
-A program is a file in this directory with `prepare(cache)`, which downloads and builds, and returns a reason if the
-program can't run here, and `run(context)`, which returns (passed, failed).
+A program is a file in this directory with `prepare(cache)`, which downloads and builds, and returns a requirement that
+this machine lacks, if any, and `run(context)`, which returns (passed, failed).
 """
 import argparse
 import importlib
@@ -18,6 +18,8 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+
+import outcome
 
 PROGRAMS = {
     'etcdctl': 'etcdctl: its whole command set, compared with what a real etcd says',
@@ -39,6 +41,7 @@ PROGRAMS = {
     'gatekeeper': 'Gatekeeper: a policy for Pods',
     'opa': 'Open Policy Agent as an admission webhook',
     'debian': 'the package on a bare Debian with its systemd',
+    'vm': 'the package in a virtual machine: cgroup v2, AppArmor and a reboot',
     'conformance': "Kubernetes' conformance tests",
 }
 # Programs without large downloads that finish soon.
@@ -61,13 +64,18 @@ def find_binary(given: str | None) -> str:
     return os.path.abspath(binary)
 
 
-def enter_namespaces(arguments: list[str]) -> int:
-    """Runs this file again in new namespaces; returns its exit code."""
+def unshare() -> list[str]:
+    """Start of a command that runs in new namespaces."""
     command = ['unshare', '--net', '--pid', '--mount', '--fork', '--mount-proc', '--kill-child=KILL']
-    if os.geteuid() != 0:
-        command += ['--map-root-user']
-    inside = [sys.executable, os.path.abspath(__file__), '--inside', *arguments]
-    return subprocess.run(command + inside).returncode
+    return command if os.geteuid() == 0 else [*command, '--map-root-user']
+
+
+def missing_namespaces() -> str | None:
+    """Missing requirement of all programs."""
+    for program in ('unshare', 'ip'):
+        if not shutil.which(program):
+            return program
+    return 'root or user namespaces' if subprocess.run([*unshare(), 'true'], capture_output=True).returncode else None
 
 
 def first_process(program: Callable[[], int]) -> int:
@@ -104,6 +112,23 @@ def run_one(name: str, binary: str, cache: str, arguments: argparse.Namespace) -
     return 1 if failed or not passed else 0
 
 
+def prepare_and_run(name: str, cache: str, arguments: argparse.Namespace) -> bool:
+    """Prepares a program, runs this file again for it in new namespaces, and reports the result."""
+    print(f'==> {PROGRAMS[name]}', flush=True)
+    try:
+        missing = missing_namespaces() or importlib.import_module(name).prepare(cache)
+    except Exception as error:  # A failed download or build is no missing requirement.
+        print(f'error: {type(error).__name__}: {error}')
+        return outcome.report(name, False)
+    if missing:
+        return outcome.skip(name, missing)
+    flags = [f'--{flag}' for flag in ('record', 'quick') if getattr(arguments, flag)]
+    flags += ['--continue'] if arguments.keep else []
+    flags += [f'--{flag}={getattr(arguments, flag)}' for flag in ('minutes', 'filter', 'processes')]
+    inside = [sys.executable, os.path.abspath(__file__), '--inside', *flags, name]
+    return outcome.report(name, subprocess.run([*unshare(), *inside]).returncode == 0)
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--inside', action='store_true', help=argparse.SUPPRESS)
@@ -115,12 +140,13 @@ def main() -> int:
                         help='conformance: only tests that have not passed')
     parser.add_argument('--minutes', type=int, default=240, help='conformance: stop after this time')
     parser.add_argument('--processes', type=int, default=4, help='conformance: tests that run at the same time')
+    parser.add_argument('--skip', action='append', default=[], metavar='PROGRAM', help='leave out; may be repeated')
     parser.add_argument('programs', nargs='*')
     arguments = parser.parse_args()
-    unknown = [name for name in arguments.programs if name not in PROGRAMS]
+    unknown = [name for name in arguments.programs + arguments.skip if name not in PROGRAMS]
     if unknown:
         sys.exit(f'error: no program {unknown[0]}; there are {", ".join(PROGRAMS)}')
-    binary = find_binary(arguments.binary)
+    binary = os.environ['TRIREME'] = find_binary(arguments.binary)
     cache = os.environ.get('CLIENTS_CACHE') or os.path.expanduser('~/.cache/trireme/clients')
     os.makedirs(cache, exist_ok=True)
     sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -129,21 +155,8 @@ def main() -> int:
     if arguments.inside:
         name = arguments.programs[0]
         return first_process(lambda: run_one(name, binary, cache, arguments))
-    failed: list[str] = []
-    for name in arguments.programs or (QUICK if arguments.quick else PROGRAMS):
-        print(f'==> {PROGRAMS[name]}', flush=True)
-        missing = importlib.import_module(name).prepare(cache)
-        if missing:
-            # A missing requirement fails the run, except with --quick.
-            print(f'==> {name} not run: {missing}')
-            failed += [] if arguments.quick else [name]
-            continue
-        flags = [f'--{flag}' for flag in ('record', 'quick') if getattr(arguments, flag)]
-        flags += ['--continue'] if arguments.keep else []
-        flags += ['--minutes', str(arguments.minutes), '--binary', binary, '--filter', arguments.filter]
-        flags += ['--processes', str(arguments.processes)]
-        status = enter_namespaces([*flags, name])
-        failed += [name] if status else []
+    names = arguments.programs or (QUICK if arguments.quick else PROGRAMS)
+    failed = [name for name in names if name not in arguments.skip and not prepare_and_run(name, cache, arguments)]
     if failed:
         print(f'==> failed: {", ".join(failed)}')
     return 1 if failed else 0
