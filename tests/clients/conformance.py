@@ -1,5 +1,6 @@
-"""Kubernetes' conformance tests on three masters and two nodes with containers; writes docs/conformance.md.
+"""Kubernetes' conformance tests on three masters and two nodes with containers.
 
+The results go to docs/reference/conformance.md.
 `conformance/tests.tsv` lists the tests with their classes. `--filter 'A0|A1'` selects classes, and any other text a
 part of the names. `--continue` keeps the results of earlier runs and runs only tests that have not passed.
 """
@@ -16,7 +17,9 @@ from run import Context
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 MODULE = os.path.join(HERE, 'conformance')
-PAGE = os.path.join(os.path.dirname(os.path.dirname(HERE)), 'docs', 'conformance.md')
+PAGE = os.path.join(os.path.dirname(os.path.dirname(HERE)), 'docs', 'reference', 'conformance.md')
+# Heading from which on the page is generated.
+RESULTS = '## Results\n'
 VERSION = 'v1.37.2'
 # Conformance tests of this version in total.
 TOTAL = 462
@@ -96,7 +99,8 @@ def run(context: Context) -> tuple[int, int]:
     results.update(found)
     with open(path(context.cache, 'results.json'), 'w', encoding='utf-8') as file:
         json.dump(results, file, indent=1, sort_keys=True)
-    write_page(tests, results)
+    version = subprocess.check_output(['trireme', '--version'], executable=context.binary, text=True).strip()
+    write_page(tests, results, version + (', with results kept from earlier runs' if context.arguments.keep else ''))
     count = collections.Counter(found.values())
     return count['passed'], len(selected) - count['passed']
 
@@ -127,13 +131,16 @@ def run_tests(context: Context, kubeconfig: str, names: list[str]) -> dict[str, 
     return found
 
 
-def write_page(tests: dict[str, str], results: dict[str, str]) -> None:
-    """Writes the table of all tests."""
+def write_page(tests: dict[str, str], results: dict[str, str], version: str) -> None:
+    """Replaces the results on the page."""
+    with open(PAGE, encoding='utf-8') as file:
+        introduction = file.read().partition(RESULTS)[0]
+    passed, failed = (sum(results.get(name) == result for name in tests) for result in ('passed', 'failed'))
     lines = [
-        '# Conformance', '',
-        f'This table has {len(tests)} of the {TOTAL} conformance tests of Kubernetes {VERSION.lstrip("v")}, each with the result',
-        'of its last run on three masters and two nodes with containers. The others have not been run.', '',
-        '    make clients ONLY=conformance', '',
+        introduction + RESULTS,
+        f'Of {TOTAL} tests, {passed} passed, {failed} failed and {TOTAL - passed - failed} were not run. '
+        f'The tables have the {len(tests)} that the runner selects from.', '',
+        f'Version: {version}.', '',
         '| class | tests of | passed | failed | not run |', '|---|---|---|---|---|',
     ]
     for group, text in CLASSES.items():
