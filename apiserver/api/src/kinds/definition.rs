@@ -93,7 +93,8 @@ impl KindDef {
     };
 }
 
-/// A kind or field that is stored although no component of the cluster acts on it. `docs/no-effect.md` lists them.
+/// A kind or field that is stored although no component of the cluster acts on it.
+/// `docs/reference/limitations.md` lists them.
 pub(crate) struct NoEffect {
     /// Path of the field, such as `spec.loadBalancerSourceRanges`; `None` for the whole object.
     pub(crate) field: Option<&'static str>,

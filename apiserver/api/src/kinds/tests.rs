@@ -62,11 +62,14 @@ fn every_kind_fills_the_columns_of_its_table() {
 
 #[test]
 fn kinds_and_fields_without_effect_are_warned_about_and_documented() {
-    let page = include_str!("../../../../docs/no-effect.md");
+    let page = include_str!("../../../../docs/reference/limitations.md");
     for definition in KINDS {
         let Some(no_effect) = &definition.no_effect else { continue };
         let listed = no_effect.field.unwrap_or(&definition.kind);
-        assert!(page.contains(&format!("`{listed}`")), "docs/no-effect.md lacks {listed}");
+        assert!(
+            page.contains(&format!("`{listed}`")),
+            "docs/reference/limitations.md lacks {listed}"
+        );
     }
     let policy = Gvk { group: "networking.k8s.io", version: "v1", kind: "NetworkPolicy" };
     let wanted =

@@ -406,7 +406,7 @@ mod tests {
 
     #[test]
     fn the_documented_example_is_valid() {
-        let page = include_str!("../../../../../docs/access.md");
+        let page = include_str!("../../../../../docs/guides/authentication.md");
         let mut examples =
             page.split("```yaml\n").skip(1).filter_map(|text| text.split("```").next());
         let folder = tempfile::tempdir().expect("a directory");
