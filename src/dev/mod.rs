@@ -163,9 +163,8 @@ fn announce(dir: &Dir, steps: &Steps, api: Duration) {
     let (seconds, api) = (steps.elapsed().as_secs_f64(), api.as_secs_f64());
     let path = dir.path().display();
     terminal::line(format!("ready in {seconds:.2} s (API {api:.2} s): {path}/kubeconfig"));
-    terminal::note(format!(
-        "  use it:   eval \"$(trireme env --data-dir {path})\"; kubectl get nodes"
-    ));
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    terminal::note(format!("  use it:   {}", crate::env::setup_line(&program, dir.path())));
     terminal::note("  stop it:  Ctrl-C (keeps the data)");
 }
 
