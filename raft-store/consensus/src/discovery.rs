@@ -52,7 +52,8 @@ pub(crate) async fn find_identity(
     if others.is_empty() {
         return Err(Error::Config(
             "--initial-cluster-state=existing with an empty data directory needs the other members in \
-             --initial-cluster, as `etcdctl member add` prints them"
+             --initial-cluster, as `etcdctl member add` prints them. On an installed master, run \
+             `trireme rejoin ADDRESS-OF-A-HEALTHY-MASTER`"
                 .to_owned(),
         ));
     }
