@@ -7,9 +7,9 @@ fn main() {
     if is_release {
         set_commit();
     }
-    // `cargo install` ignores .cargo/config.toml and uses the system's linker, which lacks the option.
+    // scripts/release.sh selects lld; the system's linker may lack the option.
     let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
-    if is_release && flags.contains("-fuse-ld=mold") {
+    if is_release && flags.contains("-fuse-ld=lld") {
         // Merges functions with identical code, of which the API's kinds have many.
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
     }
