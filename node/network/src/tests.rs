@@ -24,10 +24,7 @@ struct Lab {
 }
 
 impl Lab {
-    async fn new(names: &[&str]) -> Option<Self> {
-        if !nix::unistd::geteuid().is_root() {
-            return None;
-        }
+    async fn new(names: &[&str]) -> Self {
         let mut dir = TempDir::with_prefix("trireme-network-").unwrap();
         // Removed by `remove` only: the namespaces are mounted in it.
         dir.disable_cleanup(true);
@@ -35,7 +32,7 @@ impl Lab {
         for name in names {
             netns::create(&lab.path(name)).await.unwrap();
         }
-        Some(lab)
+        lab
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -167,7 +164,8 @@ const SINGLE_NODE_IP: Ipv4Addr = Ipv4Addr::new(192, 168, 79, 1);
 
 #[tokio::test]
 async fn pods_and_nodes_reach_pods_on_the_same_and_on_other_nodes() {
-    let Some(lab) = Lab::new(&["h1", "h2", "a", "b", "c"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["h1", "h2", "a", "b", "c"]).await;
     let (ip1, ip2) = (Ipv4Addr::new(192, 168, 77, 1), Ipv4Addr::new(192, 168, 77, 2));
     lab.wire(("h1", ip1), ("h2", ip2)).await;
     let n1 = lab.network("h1", ip1, "10.244.1.0/24").await;
@@ -195,7 +193,8 @@ async fn pods_and_nodes_reach_pods_on_the_same_and_on_other_nodes() {
 
 #[tokio::test]
 async fn a_second_setup_of_a_pod_returns_the_same_address() {
-    let Some(lab) = Lab::new(&["again", "router", "f"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["again", "router", "f"]).await;
     let network = lab.single_node("again").await;
     let first = lab.set_up_pod("again", &network, "f").await;
     assert_eq!(first.ip, Ipv4Addr::new(10, 244, 1, 1));
@@ -205,7 +204,8 @@ async fn a_second_setup_of_a_pod_returns_the_same_address() {
 
 #[tokio::test]
 async fn connections_to_unused_pod_addresses_are_rejected() {
-    let Some(lab) = Lab::new(&["unused", "router", "g"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["unused", "router", "g"]).await;
     let network = lab.single_node("unused").await;
     lab.set_up_pod("unused", &network, "g").await;
     let result = lab.connect("g", (Ipv4Addr::new(10, 244, 1, 99), 80)).await;
@@ -215,7 +215,8 @@ async fn connections_to_unused_pod_addresses_are_rejected() {
 
 #[tokio::test]
 async fn a_restarted_agent_keeps_addresses_and_releases_those_of_missing_pods() {
-    let Some(lab) = Lab::new(&["restart", "router", "i", "j"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["restart", "router", "i", "j"]).await;
     let network = lab.single_node("restart").await;
     let address = lab.set_up_pod("restart", &network, "i").await;
     lab.set_up_pod("restart", &network, "j").await;
@@ -229,7 +230,8 @@ async fn a_restarted_agent_keeps_addresses_and_releases_those_of_missing_pods() 
 
 #[tokio::test]
 async fn clear_removes_all_pod_interfaces_and_routes() {
-    let Some(lab) = Lab::new(&["clear", "router", "k"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["clear", "router", "k"]).await;
     let network = lab.single_node("clear").await;
     lab.set_up_pod("clear", &network, "k").await;
     lab.on("clear", || async {
@@ -245,7 +247,8 @@ async fn clear_removes_all_pod_interfaces_and_routes() {
 
 #[tokio::test]
 async fn pods_reach_each_other_through_a_tunnel_when_a_router_is_between_their_nodes() {
-    let Some(lab) = Lab::new(&["s1", "s2", "router", "d", "e"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["s1", "s2", "router", "d", "e"]).await;
     let (ip1, ip2) = (Ipv4Addr::new(192, 168, 81, 1), Ipv4Addr::new(192, 168, 82, 1));
     let nodes = [("s1", ip1, "10.244.1.0/24"), ("s2", ip2, "10.244.2.0/24")];
     for (name, ip, _) in nodes {
@@ -289,7 +292,8 @@ async fn pods_reach_each_other_through_a_tunnel_when_a_router_is_between_their_n
 
 #[tokio::test]
 async fn sync_restores_the_routes_of_a_link_that_was_down() {
-    let Some(lab) = Lab::new(&["r1", "r2"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["r1", "r2"]).await;
     let (ip1, ip2) = (Ipv4Addr::new(192, 168, 78, 1), Ipv4Addr::new(192, 168, 78, 2));
     lab.wire(("r1", ip1), ("r2", ip2)).await;
     let network = lab.network("r1", ip1, "10.244.1.0/24").await;
@@ -317,7 +321,8 @@ async fn sync_restores_the_routes_of_a_link_that_was_down() {
 
 #[tokio::test]
 async fn deleted_routes_are_noticed_and_restored_even_after_a_restart() {
-    let Some(lab) = Lab::new(&["flushed", "router", "l"]).await else { return };
+    requirements::require!(Root);
+    let lab = Lab::new(&["flushed", "router", "l"]).await;
     let network = lab.single_node("flushed").await;
     let ip = lab.set_up_pod("flushed", &network, "l").await.ip;
     let pod_cidrs = vec!["10.244.2.0/24".parse().unwrap()];

@@ -24,18 +24,16 @@ fn ip(words: &str) {
 }
 
 /// Runs work on a thread in a new network namespace.
-pub(crate) fn in_namespace<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
-    if !nix::unistd::geteuid().is_root() {
-        return None;
-    }
+pub(crate) fn in_namespace(work: impl FnOnce() + Send) {
+    requirements::require!(Root, Program("ip"), Program("nft"));
     std::thread::scope(|scope| {
         let thread = scope.spawn(|| {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
             ip("link set lo up");
-            work()
+            work();
         });
-        Some(thread.join().unwrap())
-    })
+        thread.join().unwrap();
+    });
 }
 
 /// Starts a TCP server that sends its name and the client's address.

@@ -10,9 +10,7 @@ const NONE: Option<&str> = None;
 
 /// Runs a test with a temporary directory, in a mount namespace that ends with it. Needs root.
 pub(crate) fn in_mount_namespace(test: impl FnOnce(&Path) + Send) {
-    if !nix::unistd::geteuid().is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let isolated = || {
         unshare(CloneFlags::CLONE_NEWNS).unwrap();

@@ -100,3 +100,26 @@ fn is_on_path(name: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).any(|directory| directory.join(name).is_file())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{env, process::Command};
+
+    #[test]
+    fn a_skip_is_reported_and_fails_in_ci() {
+        const NAME: &str = "tests::a_skip_is_reported_and_fails_in_ci";
+        require!(Condition("a parent", || env::var_os("AS_CHILD").is_none()));
+        assert_eq!(env::var_os("AS_CHILD"), None, "a skipped test must end");
+        let run = |ci| {
+            let mut child = Command::new(env::current_exe().unwrap());
+            child.arg(NAME).envs([("AS_CHILD", "1"), ("CI", ci)]).output().unwrap()
+        };
+        let skipped = run("");
+        assert!(skipped.status.success());
+        assert_eq!(
+            String::from_utf8_lossy(&skipped.stderr),
+            format!("SKIPPED {NAME}: needs a parent\n")
+        );
+        assert!(!run("true").status.success());
+    }
+}

@@ -1,5 +1,4 @@
-//! Simulates many seeds. `make test` runs the first ones, as many as two cores can in two minutes,
-//! and `make sim` any number.
+//! Simulates many seeds. `make test` runs the first ones, and `make sim` any number.
 //!
 //! Environment variables: `SEEDS` is the number of seeds, `FROM` the first one, and `LASTS` the
 //! virtual time with faults, in milliseconds.
@@ -12,8 +11,8 @@ use std::{
     time::Instant,
 };
 
-/// Default number of seeds. One takes about two seconds of a core.
-const DEFAULT_SEEDS: u64 = 100;
+/// Default number of seeds, which covers each procedure once. One takes about two seconds of a core.
+const DEFAULT_SEEDS: u64 = 25;
 /// Failed runs after which no more are started.
 const MAX_FAILURES: usize = 5;
 

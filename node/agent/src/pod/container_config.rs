@@ -244,9 +244,7 @@ mod tests {
 
     #[test]
     fn containers_get_the_restrictions_of_a_volume_and_of_its_mount() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        requirements::require!(Root);
         let dir = crate::testing::Dir::new("restrictions");
         let inline = json!({"name": "v", "csi": {"driver": "d", "readOnly": true}});
         assert!(restrictions(dir.path(), &from_value(inline).unwrap()).unwrap().0);

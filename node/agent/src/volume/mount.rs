@@ -124,9 +124,7 @@ mod tests {
 
     #[test]
     fn unmounting_a_pods_volumes_does_not_unmount_file_systems_of_the_node() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        requirements::require!(Root);
         let dir = crate::testing::Dir::new("mounts");
         let (host, pod) = (dir.path().join("host"), dir.path().join("pod"));
         let (disk, volume) = (host.join("disk"), pod.join("volume"));

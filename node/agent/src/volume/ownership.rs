@@ -93,9 +93,7 @@ mod tests {
 
     #[test]
     fn links_are_not_followed_even_if_they_replace_a_listed_directory() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        requirements::require!(Root);
         let dir = crate::testing::Dir::new("ownership-links");
         let [root, outside] = ["volume", "outside"].map(|name| dir.path().join(name));
         fs::create_dir(&root).and_then(|()| fs::write(&outside, "")).unwrap();

@@ -281,9 +281,7 @@ mod tests {
 
     #[test]
     fn a_failed_mount_names_its_arguments() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        requirements::require!(Root);
         let dir = crate::testing::Dir::new("failed-mount");
         let args = ["-t", "nosuchfs", "-o", "vers=4.1,ro"];
         let failed = mount_by_program(&args, Path::new("[fd00::1]:/exports"), dir.path());

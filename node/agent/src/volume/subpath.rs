@@ -100,9 +100,7 @@ mod tests {
 
     #[test]
     fn a_repeated_mount_keeps_the_data_and_replaces_the_earlier_one() {
-        if !nix::unistd::geteuid().is_root() {
-            return;
-        }
+        requirements::require!(Root);
         let dir = crate::testing::Dir::new("subpath-retry");
         let (volume, target) = (dir.path().join("volume"), dir.path().join("target"));
         fs::create_dir_all(volume.join("dir")).unwrap();

@@ -5,10 +5,6 @@ use crate::testing::{in_mount_namespace, in_sandbox};
 use std::io::Cursor;
 use tar::{Builder, EntryType, Header};
 
-fn is_root() -> bool {
-    nix::unistd::geteuid().is_root()
-}
-
 pub(crate) enum Item<'a> {
     File(&'a str, &'a str),
     Dir(&'a str, u32),
@@ -83,9 +79,7 @@ fn references_are_normalized() {
 
 #[test]
 fn layers_stack_with_whiteouts_and_opaque_directories() {
-    if !is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("store")).unwrap();
     let lower = tar_of(&[
@@ -127,9 +121,7 @@ fn layers_stack_with_whiteouts_and_opaque_directories() {
 
 #[test]
 fn archive_entries_cannot_create_files_outside_the_layer() {
-    if !is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("store")).unwrap();
     let archive = dir.path().join("bad.tar");
@@ -147,9 +139,7 @@ fn archive_entries_cannot_create_files_outside_the_layer() {
 
 #[test]
 fn invalid_archives_are_rejected_with_a_reason_and_leave_no_files() {
-    if !is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("store")).unwrap();
     let archive = dir.path().join("bad.tar");
@@ -172,10 +162,8 @@ fn invalid_archives_are_rejected_with_a_reason_and_leave_no_files() {
 
 #[test]
 fn the_demo_image_is_built_from_a_static_busybox() {
+    requirements::require!(Containers);
     let busybox = Path::new("/usr/bin/busybox");
-    if !is_root() || !busybox.exists() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let archive = dir.path().join("demo.tar");
     build_busybox(busybox, &archive).unwrap();
@@ -212,9 +200,7 @@ pub(super) fn oci_layout(dir: &Path, name: &str, layer: &[u8]) {
 
 #[test]
 fn an_oci_layout_is_imported_from_a_directory_and_from_an_archive() {
-    if !is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let layout = dir.path().join("layout");
     let layer = tar_of(&[Item::File("hello", "world")]);
@@ -252,9 +238,7 @@ fn an_oci_layout_is_imported_from_a_directory_and_from_an_archive() {
 
 #[test]
 fn images_imported_by_another_process_are_listed_immediately() {
-    if !is_root() {
-        return;
-    }
+    requirements::require!(Root);
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let (agent, command) = (Store::open(&root).unwrap(), Store::open(&root).unwrap());

@@ -1,5 +1,4 @@
-//! Tests with real containers and shims. They need root, busybox and runc, and are skipped without
-//! them.
+//! Tests with real containers and shims.
 
 mod exec;
 mod security;
@@ -42,18 +41,15 @@ impl Drop for Node {
 }
 
 impl Node {
-    async fn new(name: &str) -> Option<Self> {
+    async fn new(name: &str) -> Self {
         Self::with_runtime(name, |_| "runc".into()).await
     }
 
     /// Creates a node whose OCI runtime may be in the node's directory.
-    async fn with_runtime(name: &str, runtime: impl Fn(&Path) -> PathBuf) -> Option<Self> {
+    async fn with_runtime(name: &str, runtime: impl Fn(&Path) -> PathBuf) -> Self {
         let busybox = Path::new("/usr/bin/busybox");
         let shim = std::env::current_exe().unwrap();
-        let shim = shim.parent()?.parent()?.join("examples/shim");
-        if !nix::unistd::geteuid().is_root() || !busybox.exists() {
-            return None;
-        }
+        let shim = shim.ancestors().nth(2).unwrap().join("examples/shim");
         assert!(shim.exists(), "{} is missing: cargo build -p runtime --examples", shim.display());
         let node = format!("test-{name}-{:08x}", rand::random::<u32>());
         // The name of the node identifies leftover mounts.
@@ -63,11 +59,11 @@ impl Node {
             runtime: runtime(dir.path()),
             ..Config::new(&node, dir.path())
         };
-        let runtime = open("oci", config.clone()).ok()?;
+        let runtime = open("oci", config.clone()).unwrap();
         let archive = dir.path().join("demo.tar");
         build_busybox(busybox, &archive).unwrap();
         runtime.import_image(&archive).await.unwrap();
-        Some(Self { runtime, config, dir, is_removed: false })
+        Self { runtime, config, dir, is_removed: false }
     }
 
     async fn sandbox(&self) -> Sandbox {
@@ -145,7 +141,8 @@ async fn output(mut session: Session) -> (String, Result<i32>) {
 
 #[tokio::test]
 async fn output_events_and_exit_code_of_a_container_are_reported() {
-    let Some(node) = Node::new("run").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("run").await;
     let mut events = node.runtime.events();
     let sandbox = node.sandbox().await;
     let script = "hostname; echo $GREETING; echo oops >&2; id -u; ip -o link | wc -l; exit 3";
@@ -169,7 +166,8 @@ async fn output_events_and_exit_code_of_a_container_are_reported() {
 
 #[tokio::test]
 async fn a_restarted_agent_restores_running_containers() {
-    let Some(node) = Node::new("again").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("again").await;
     let sandbox = node.sandbox().await;
     let script = "trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.05; done";
     let id = node.start(&sandbox, node.shell(script)).await;
@@ -195,7 +193,8 @@ async fn a_restarted_agent_restores_running_containers() {
 
 #[tokio::test]
 async fn an_unknown_runtime_handler_is_rejected() {
-    let Some(node) = Node::new("handler").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("handler").await;
     let make = async |handler: &str| {
         let config =
             SandboxConfig { uid: "u".into(), handler: handler.into(), ..Default::default() };
@@ -209,7 +208,8 @@ async fn an_unknown_runtime_handler_is_rejected() {
 
 #[tokio::test]
 async fn containers_with_a_shared_process_namespace_see_each_other() {
-    let Some(node) = Node::new("share").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("share").await;
     let config =
         SandboxConfig { uid: "u".into(), share_processes: true, ..SandboxConfig::default() };
     let sandbox = node.runtime.run_pod_sandbox(config).await.unwrap();
@@ -232,7 +232,8 @@ async fn containers_with_a_shared_process_namespace_see_each_other() {
 
 #[tokio::test]
 async fn a_container_that_ignores_its_stop_signal_is_killed_after_the_grace_period() {
-    let Some(node) = Node::new("kill").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("kill").await;
     let sandbox = node.sandbox().await;
     let id =
         node.start(&sandbox, node.shell("trap '' TERM; echo up; while :; do sleep 1; done")).await;
@@ -246,7 +247,8 @@ async fn a_container_that_ignores_its_stop_signal_is_killed_after_the_grace_peri
 
 #[tokio::test]
 async fn a_container_that_was_never_started_can_be_removed() {
-    let Some(node) = Node::new("unstarted").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("unstarted").await;
     let sandbox = node.sandbox().await;
     for tty in [false, true] {
         let config = ContainerConfig { tty, ..node.shell("true") };
@@ -258,7 +260,8 @@ async fn a_container_that_was_never_started_can_be_removed() {
 
 #[tokio::test]
 async fn exceeding_a_lowered_memory_limit_is_reported_as_oom_kill() {
-    let Some(node) = Node::new("oom").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("oom").await;
     let sandbox = node.sandbox().await;
     let mut config = node.shell("read go; x=aaaaaaaa; while :; do x=$x$x; done");
     (config.stdin, config.resources.memory_bytes) = (true, 64 << 20);
@@ -278,7 +281,8 @@ async fn exceeding_a_lowered_memory_limit_is_reported_as_oom_kill() {
 
 #[tokio::test]
 async fn the_writable_layer_counts_written_files_and_not_the_image() {
-    let Some(node) = Node::new("layer").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("layer").await;
     let sandbox = node.sandbox().await;
     let script = "dd if=/dev/zero of=/file bs=1M count=4";
     let id = node.start(&sandbox, node.shell(script)).await;
@@ -290,7 +294,8 @@ async fn the_writable_layer_counts_written_files_and_not_the_image() {
 
 #[tokio::test]
 async fn changed_resource_limits_apply_and_survive_a_restart_of_the_agent() {
-    let Some(node) = Node::new("limits").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("limits").await;
     let limited = |memory_bytes| Resources { memory_bytes, ..Resources::default() };
     let config =
         SandboxConfig { uid: "u".into(), resources: limited(32 << 20), ..Default::default() };
@@ -316,7 +321,8 @@ async fn changed_resource_limits_apply_and_survive_a_restart_of_the_agent() {
 
 #[tokio::test]
 async fn port_forward_reaches_a_server_on_the_loopback_interface() {
-    let Some(node) = Node::new("demo").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("demo").await;
     let sandbox = node.sandbox().await;
     // Also shows that the loopback interface of the sandbox is up.
     let config = ContainerConfig { command: Vec::new(), ..node.shell("") };
@@ -336,7 +342,8 @@ async fn port_forward_reaches_a_server_on_the_loopback_interface() {
 
 #[tokio::test]
 async fn a_program_that_cannot_be_executed_is_reported_as_exit() {
-    let Some(node) = Node::new("not-executable").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("not-executable").await;
     let sandbox = node.sandbox().await;
     for tty in [false, true] {
         let config = ContainerConfig { command: vec!["nonsense".into()], tty, ..node.shell("") };
@@ -354,7 +361,8 @@ async fn a_program_that_cannot_be_executed_is_reported_as_exit() {
 
 #[tokio::test]
 async fn a_failed_creation_returns_the_reason_and_leaves_no_files() {
-    let Some(node) = Node::new("create-failed").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("create-failed").await;
     let sandbox = node.sandbox().await;
     let create = async |config| node.runtime.create_container(&sandbox.id, config).await;
     let config = ContainerConfig { image: "nowhere:1".into(), ..node.shell("") };
@@ -370,7 +378,8 @@ async fn a_failed_creation_returns_the_reason_and_leaves_no_files() {
 #[tokio::test]
 async fn containers_get_the_open_files_limit_from_before_it_was_raised() {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
-    let Some(node) = Node::new("files").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("files").await;
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, 1000, hard).unwrap();
     open_files::raise();
@@ -391,7 +400,8 @@ async fn containers_get_the_open_files_limit_from_before_it_was_raised() {
 
 #[tokio::test]
 async fn seccomp_profiles_are_applied() {
-    let Some(node) = Node::new("calls").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("calls").await;
     let sandbox = node.sandbox().await;
     let script = "grep Seccomp: /proc/self/status | tr '\\t' ' '; unshare -U true && echo free";
     let run = async |seccomp: Seccomp, privileged: bool| {
@@ -417,7 +427,8 @@ async fn seccomp_profiles_are_applied() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_with_127_layers_can_be_mounted() {
     use crate::image::tests::{Item, docker_archive, tar_of};
-    let Some(node) = Node::new("layers").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("layers").await;
     let mut demo =
         tar::Archive::new(std::fs::File::open(node.dir.path().join("demo.tar")).unwrap());
     let is_layer = |entry: &tar::Entry<'_, _>| entry.path().unwrap().ends_with("layer.tar");

@@ -3,7 +3,6 @@
 
 use std::{
     fs,
-    io::Write,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -207,11 +206,10 @@ async fn a_write_on_a_full_disk_waits_for_space() {
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Returns `None` without the right to mount.
-    fn mount(dir: &Path) -> Option<Self> {
+    fn mount(dir: &Path) -> Self {
         let options = Some("size=64m");
-        let mounted = mount(Some("tmpfs"), dir, Some("tmpfs"), MsFlags::empty(), options);
-        mounted.ok().map(|()| Self(dir.to_owned()))
+        mount(Some("tmpfs"), dir, Some("tmpfs"), MsFlags::empty(), options).unwrap();
+        Self(dir.to_owned())
     }
 }
 
@@ -225,11 +223,9 @@ impl Drop for SmallDisk {
 /// does not.
 #[tokio::test]
 async fn a_log_on_a_full_file_system_continues_in_the_reserve() {
+    requirements::require!(Root);
     let mut scratch = Scratch::new();
-    let Some(_disk) = SmallDisk::mount(&scratch.config.data_dir) else {
-        writeln!(io::stderr(), "SKIPPED: mounting a tmpfs is not permitted").unwrap();
-        return;
-    };
+    let _disk = SmallDisk::mount(&scratch.config.data_dir);
     let bytes = 40 << 20;
     scratch.config.reserve = Reserve::at(scratch.config.data_dir.join("reserve"), bytes);
     let reserve = &scratch.config.reserve;
@@ -258,11 +254,9 @@ async fn a_log_on_a_full_file_system_continues_in_the_reserve() {
 
 #[tokio::test]
 async fn a_log_of_format_1_without_space_for_its_copy_is_kept_until_there_is_some() {
+    requirements::require!(Root);
     let scratch = Scratch::new();
-    let Some(_disk) = SmallDisk::mount(&scratch.config.data_dir) else {
-        writeln!(io::stderr(), "SKIPPED: mounting a tmpfs is not permitted").unwrap();
-        return;
-    };
+    let _disk = SmallDisk::mount(&scratch.config.data_dir);
     let old = rocksdb::DB::open_default(scratch.config.data_dir.join("log")).unwrap();
     old.put("mlarge", vec![7; 5 << 20]).unwrap();
     drop(old);

@@ -112,43 +112,48 @@ fn delete(key: String) -> InternalRaftRequest {
     InternalRaftRequest { delete_range, ..InternalRaftRequest::default() }
 }
 
-#[tokio::test(start_paused = true)]
-async fn disk_and_memory_stay_flat_for_a_month() {
-    let mut member = Member::open();
-    let compactor = tokio::spawn(member.machine.clone().compact_in_background());
-    let every = Duration::from_secs(300);
-    let mut now = Instant::now();
-    let mut schedule = Schedule::new(AutoCompaction::Periodic(every), now);
-    let checks = every.as_secs() / schedule.check_interval().as_secs();
-    let mut days = Vec::new();
-    let mut compactions = 0;
-    for round in 0..DAYS * ROUNDS_PER_DAY {
-        member.round(round);
-        for _ in 0..checks {
-            now += schedule.check_interval();
-            let Some(revision) = schedule.due(now, member.machine.current.load().revision()) else {
-                continue;
-            };
-            member.apply(vec![compaction(revision)]);
-            member.machine.wait_compacted(revision).await.unwrap();
-            schedule.succeeded(now, revision);
-            compactions += 1;
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn disk_and_memory_stay_flat_for_a_month() {
+        let mut member = Member::open();
+        let compactor = tokio::spawn(member.machine.clone().compact_in_background());
+        let every = Duration::from_secs(300);
+        let mut now = Instant::now();
+        let mut schedule = Schedule::new(AutoCompaction::Periodic(every), now);
+        let checks = every.as_secs() / schedule.check_interval().as_secs();
+        let mut days = Vec::new();
+        let mut compactions = 0;
+        for round in 0..DAYS * ROUNDS_PER_DAY {
+            member.round(round);
+            for _ in 0..checks {
+                now += schedule.check_interval();
+                let Some(revision) = schedule.due(now, member.machine.current.load().revision())
+                else {
+                    continue;
+                };
+                member.apply(vec![compaction(revision)]);
+                member.machine.wait_compacted(revision).await.unwrap();
+                schedule.succeeded(now, revision);
+                compactions += 1;
+            }
+            if round.is_multiple_of(ROUNDS_PER_HOUR) {
+                // A full memtable would be flushed too, and reading past removed versions in it is
+                // slow.
+                member.machine.current.load().disk.flush().unwrap();
+            }
+            if (round + 1).is_multiple_of(ROUNDS_PER_DAY) {
+                days.push(member.size());
+            }
         }
-        if round.is_multiple_of(ROUNDS_PER_HOUR) {
-            // A full memtable would be flushed too, and reading past removed versions in it is
-            // slow.
-            member.machine.current.load().disk.flush().unwrap();
+        compactor.abort();
+        assert!(compactions > DAYS * ROUNDS_PER_DAY - ROUNDS_PER_HOUR, "{compactions} compactions");
+        let (first, later) = days.split_first().unwrap();
+        for day in later {
+            assert!(day.keys <= first.keys + 20, "{days:?}");
+            assert!(day.versions <= first.versions + 40, "{days:?}");
+            assert!(day.bytes < BYTES_PER_DAY, "{days:?}");
         }
-        if (round + 1).is_multiple_of(ROUNDS_PER_DAY) {
-            days.push(member.size());
-        }
-    }
-    compactor.abort();
-    assert!(compactions > DAYS * ROUNDS_PER_DAY - ROUNDS_PER_HOUR, "{compactions} compactions");
-    let (first, later) = days.split_first().unwrap();
-    for day in later {
-        assert!(day.keys <= first.keys + 20, "{days:?}");
-        assert!(day.versions <= first.versions + 40, "{days:?}");
-        assert!(day.bytes < BYTES_PER_DAY, "{days:?}");
     }
 }

@@ -13,7 +13,8 @@ impl Node {
 
 #[tokio::test]
 async fn exec_returns_output_and_exit_code() {
-    let Some(node) = Node::new("exec").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("exec").await;
     let session = node.exec(command(&["sh", "-c", "echo hi; exit 4"])).await;
     let (text, code) = output(session).await;
     assert_eq!((text.as_str(), code.unwrap()), ("hi\n", 4));
@@ -22,7 +23,8 @@ async fn exec_returns_output_and_exit_code() {
 
 #[tokio::test]
 async fn exec_of_a_missing_program_fails() {
-    let Some(node) = Node::new("exec-missing").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("exec-missing").await;
     let (_, result) = output(node.exec(command(&["nonsense"])).await).await;
     assert!(result.unwrap_err().to_string().contains("executable file not found"));
     node.cleanup().await;
@@ -30,7 +32,8 @@ async fn exec_of_a_missing_program_fails() {
 
 #[tokio::test]
 async fn exec_forwards_standard_input_until_its_end() {
-    let Some(node) = Node::new("exec-stdin").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("exec-stdin").await;
     let mut session = node.exec(Exec { stdin: true, ..command(&["cat"]) }).await;
     let mut stdin = session.stdin.take().unwrap();
     stdin.write_all(b"text").await.unwrap();
@@ -41,7 +44,8 @@ async fn exec_forwards_standard_input_until_its_end() {
 
 #[tokio::test]
 async fn exec_opens_a_terminal_of_the_requested_size() {
-    let Some(node) = Node::new("exec-tty").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("exec-tty").await;
     let size = Some(Size { width: 97, height: 31 });
     let exec = Exec { tty: true, size, ..command(&["sh", "-c", "tty; stty size"]) };
     let (text, code) = output(node.exec(exec).await).await;
@@ -52,7 +56,8 @@ async fn exec_opens_a_terminal_of_the_requested_size() {
 
 #[tokio::test]
 async fn attach_forwards_input_and_output_with_and_without_a_terminal() {
-    let Some(node) = Node::new("attach").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("attach").await;
     let sandbox = node.sandbox().await;
     for tty in [true, false] {
         let script = "read line; echo got $line; exit 5";

@@ -13,7 +13,8 @@ async fn succeeds(node: &Node, config: ContainerConfig) {
 
 #[tokio::test]
 async fn capabilities_have_any_case_and_dropping_wins() {
-    let Some(node) = Node::new("capabilities").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("capabilities").await;
     for (add, drop, mask) in [("net_admin", "all", 0x1000), ("ALL KILL CHOWN", "ALL cap_kill", 1)] {
         let mut config = node.shell(&format!("grep CapEff:.{mask:016x} /proc/self/status"));
         config.security.add_capabilities = add.split(' ').map(str::to_owned).collect();
@@ -25,7 +26,8 @@ async fn capabilities_have_any_case_and_dropping_wins() {
 
 #[tokio::test]
 async fn a_container_without_its_apparmor_profile_is_not_created() {
-    let Some(node) = Node::new("apparmor").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("apparmor").await;
     let mut config = node.shell("true");
     config.security.apparmor = AppArmor::Localhost("no-such-profile".into());
     let created = node.runtime.create_container(&node.sandbox().await.id, config).await;
@@ -35,7 +37,8 @@ async fn a_container_without_its_apparmor_profile_is_not_created() {
 
 #[tokio::test]
 async fn existing_directories_are_closed_and_any_user_runs_containers() {
-    let Some(node) = Node::new("modes").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("modes").await;
     let dirs = [&node.config.data_dir, &node.config.state_dir, &node.config.images()];
     for dir in dirs {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
@@ -50,7 +53,8 @@ async fn existing_directories_are_closed_and_any_user_runs_containers() {
 
 #[tokio::test]
 async fn a_container_gets_and_keeps_the_checked_image_after_its_tag_has_moved() {
-    let Some(node) = Node::new("image-id").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("image-id").await;
     let checked = node.runtime.resolve_image(DEMO).await.unwrap().unwrap().id;
     let archive = node.dir.path().join("other.tar");
     docker_archive(&archive, DEMO, &[tar_of(&[Item::File("no-shell", "")])], None);

@@ -16,7 +16,8 @@ fn kill_shim(id: &str) {
 
 #[tokio::test]
 async fn a_container_whose_shim_died_is_killed_before_its_exit_is_reported() {
-    let Some(node) = Node::new("lost").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("lost").await;
     let sandbox = node.sandbox().await;
     let id = node.start(&sandbox, node.shell("while :; do sleep 1; done")).await;
     let pid = node.runtime.inspect_container(&id).await.unwrap().pid.unwrap();
@@ -36,7 +37,8 @@ async fn a_container_whose_shim_died_is_killed_before_its_exit_is_reported() {
 
 #[tokio::test]
 async fn a_real_time_signal_can_be_the_stop_signal() {
-    let Some(node) = Node::new("rt").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("rt").await;
     let sandbox = node.sandbox().await;
     for name in ["SIGRTMIN+3", "37"] {
         let script = "trap 'exit 7' 37; echo up; while :; do sleep 0.05; done";
@@ -57,7 +59,8 @@ async fn a_real_time_signal_can_be_the_stop_signal() {
 
 #[tokio::test]
 async fn death_by_a_real_time_signal_is_reported() {
-    let Some(node) = Node::new("rt-death").await else { return };
+    requirements::require!(Containers);
+    let node = Node::new("rt-death").await;
     // The init process of a namespace can't be killed by a signal from inside, other processes can.
     let config = SandboxConfig { uid: "s".into(), share_processes: true, ..Default::default() };
     let shared = node.runtime.run_pod_sandbox(config).await.unwrap();
@@ -78,7 +81,8 @@ async fn a_container_is_killed_when_its_stop_signal_cannot_be_sent() {
         std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
         program
     });
-    let Some(node) = node.await else { return };
+    requirements::require!(Containers);
+    let node = node.await;
     let sandbox = node.sandbox().await;
     let id = node.start(&sandbox, node.shell("echo up; while :; do sleep 1; done")).await;
     node.until_up().await;
