@@ -17,7 +17,7 @@ URL, CA_BUNDLE = '{webhookURL}', '{webhookCA}'
 
 
 def convert(item: Object, api_version: str) -> Object:
-    names = dict(zip(FIELDS[item['apiVersion'].rpartition('/')[2]], FIELDS[api_version.rpartition('/')[2]]))
+    names = dict(zip(FIELDS[item['apiVersion'].rpartition('/')[2]], FIELDS[api_version.rpartition('/')[2]], strict=False))
     if isinstance(item.get('spec'), dict):
         item['spec'] = {names.get(name, name): value for name, value in item['spec'].items()}
     return {**item, 'apiVersion': api_version}

@@ -115,7 +115,7 @@ def versions(s: Recorder) -> None:
     for name in 'abcd':
         served = s.rng.choice([old, new])
         item = definition.subject(served, name)
-        item.sample['spec'].update(zip(conversion_webhook.FIELDS[served['name']], (s.pick(1, 2), s.pick('a', 'b'))))
+        item.sample['spec'].update(zip(conversion_webhook.FIELDS[served['name']], (s.pick(1, 2), s.pick('a', 'b')), strict=False))
         item.create()
     use_versions(s, definition)
     s.send('DELETE', definition.collection(new), query={'fieldSelector': f"spec.server!={s.pick('a', 'b')},spec.count!={s.pick(1, 2)}"})
