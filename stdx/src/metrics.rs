@@ -1,80 +1,135 @@
-//! The process-wide metrics registry and its text form.
+//! Metrics of all components, on the crate `prometheus`.
+//!
+//! A metric of the whole process is created in the [`registry`], once, by [`counter`], [`counters`], [`gauges`] or
+//! [`histograms`]. These panic if a name is invalid or taken.
+//!
+//! A process may contain several store members or nodes. Each of them keeps its own values and adds them to an
+//! [`Exposition`] when its endpoint is read.
 
-use parking_lot::{Mutex, MutexGuard};
-use prometheus_client::registry::Registry;
-use std::fmt::Write;
-use std::sync::LazyLock;
+mod exposition;
+pub mod process;
 
-/// Media type of [`encode`]'s output.
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{HistogramOpts, Opts, Registry};
+
+pub use exposition::{Exposition, Kind, Labels};
+pub use prometheus::{
+    DEFAULT_BUCKETS, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+};
+
+/// Media type of the text of an [`Exposition`].
 pub const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// All metrics of this process.
-static REGISTRY: LazyLock<Mutex<Registry>> = LazyLock::new(|| Mutex::new(Registry::default()));
-
-/// The registry, locked: register metrics at start, never on a request path.
-pub fn registry() -> MutexGuard<'static, Registry> {
-    REGISTRY.lock()
+/// Registry of this process.
+pub fn registry() -> &'static Registry {
+    prometheus::default_registry()
 }
 
-/// All metrics in the Prometheus text format, version 0.0.4.
+/// The metrics of the registry and `process_*`, in the Prometheus text format.
 pub fn encode() -> String {
-    let mut text = String::new();
-    prometheus_client::encoding::text::encode(&mut text, &registry())
-        .expect("writing to a String cannot fail");
-    to_prometheus(&text)
+    let mut text = Exposition::default();
+    text.registry(registry());
+    process::collect(&mut text);
+    text.finish()
 }
 
-/// Converts OpenMetrics text to the Prometheus text format, where HELP and TYPE of a counter name `_total` and there
-/// is no EOF marker.
-fn to_prometheus(open: &str) -> String {
-    let mut out = String::with_capacity(open.len());
-    // HELP precedes TYPE, but its metric name depends on the type.
-    let mut help = None;
-    for line in open.lines() {
-        let mut words = line.splitn(4, ' ');
-        let head = (words.next(), words.next(), words.next(), words.next());
-        let written = match head {
-            (Some("#"), Some("EOF" | "UNIT"), ..) => Ok(()),
-            (Some("#"), Some("HELP"), Some(name), text) => {
-                help = Some((name, text.unwrap_or_default()));
-                Ok(())
-            }
-            (Some("#"), Some("TYPE"), Some(name), Some(kind)) => {
-                let (end, kind) = match kind {
-                    "counter" => ("_total", kind),
-                    "info" => ("_info", "gauge"),
-                    "unknown" => ("", "untyped"),
-                    _ => ("", kind),
-                };
-                let help = help.take().filter(|(of, _)| *of == name);
-                let helped = help.map(|(_, text)| writeln!(out, "# HELP {name}{end} {text}"));
-                helped.unwrap_or(Ok(())).and_then(|()| writeln!(out, "# TYPE {name}{end} {kind}"))
-            }
-            _ => writeln!(out, "{line}"),
-        };
-        written.expect("writing to a String cannot fail");
+/// Registers a counter without labels.
+pub fn counter(name: &str, help: &str) -> IntCounter {
+    register(IntCounter::new(name, help))
+}
+
+/// Registers a family of counters.
+pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    register(IntCounterVec::new(Opts::new(name, help), labels))
+}
+
+/// Registers a family of gauges.
+pub fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+    register(IntGaugeVec::new(Opts::new(name, help), labels))
+}
+
+/// Registers a family of histograms with these ascending upper bounds.
+pub fn histograms(name: &str, help: &str, labels: &[&str], bounds: &[f64]) -> HistogramVec {
+    register(HistogramVec::new(HistogramOpts::new(name, help).buckets(bounds.to_vec()), labels))
+}
+
+/// Creates a histogram outside the registry. It gets its name and labels from [`Exposition::histogram`].
+pub fn unregistered_histogram(bounds: &[f64]) -> Histogram {
+    let options = HistogramOpts::new("unnamed", "unnamed").buckets(bounds.to_vec());
+    Histogram::with_opts(options).expect("ascending bounds")
+}
+
+fn register<C: Collector + Clone + 'static>(metric: prometheus::Result<C>) -> C {
+    let metric = metric.expect("valid names of a metric and its labels");
+    registry()
+        .register(Box::new(DeclaredOrder(metric.clone())))
+        .expect("a metric is registered once");
+    metric
+}
+
+/// Reports labels in the order of their declaration, on which scripts rely. The library sorts them by name.
+struct DeclaredOrder<C>(C);
+
+impl<C: Collector> Collector for DeclaredOrder<C> {
+    fn desc(&self) -> Vec<&Desc> {
+        self.0.desc()
     }
-    out
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let mut families = self.0.collect();
+        for (family, desc) in families.iter_mut().zip(self.desc()) {
+            let position = |name: &str| desc.variable_labels.iter().position(|one| one == name);
+            for metric in family.mut_metric() {
+                metric.mut_label().sort_by_key(|label| position(label.name()));
+            }
+        }
+        families
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prometheus_client::metrics::{counter::Counter, gauge::Gauge, info::Info};
 
     #[test]
-    fn help_and_type_name_the_samples() {
-        let mut registry = Registry::default();
-        let requests = Counter::<u64>::default();
-        requests.inc();
-        registry.register("requests", "Requests answered", requests);
-        registry.register("running", "Requests now", Gauge::<i64>::default());
-        registry.register("build", "Version", Info::new([("version", "1")]));
-        let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
-        let requested = "# HELP requests_total Requests answered.\n# TYPE requests_total counter\n\
-            requests_total 1\n# HELP running Requests now.\n# TYPE running gauge\nrunning 0\n\
-            # HELP build_info Version.\n# TYPE build_info gauge\nbuild_info{version=\"1\"} 1\n";
-        assert_eq!(to_prometheus(&text), requested, "{text}");
+    fn registered_metrics_keep_label_order_and_decimal_bounds() {
+        counters("requests_total", "Requests.", &["verb", "code"])
+            .with_label_values(&["GET", "200"])
+            .inc();
+        histograms("wait", "Seconds.", &["role"], &[0.0, 0.5, 1.0, 16e3])
+            .with_label_values(&["1"])
+            .observe(1.0);
+        let expected = r#"# HELP requests_total Requests.
+# TYPE requests_total counter
+requests_total{verb="GET",code="200"} 1
+# HELP wait Seconds.
+# TYPE wait histogram
+wait_bucket{role="1",le="0.0"} 0
+wait_bucket{role="1",le="0.5"} 0
+wait_bucket{role="1",le="1.0"} 1
+wait_bucket{role="1",le="16000.0"} 1
+wait_bucket{role="1",le="+Inf"} 1
+wait_sum{role="1"} 1
+wait_count{role="1"} 1
+"#;
+        let text = encode();
+        assert!(text.contains(expected), "{text}");
+    }
+
+    #[test]
+    fn the_usage_of_the_process_is_reported() {
+        let text = encode();
+        for (name, least) in [
+            ("process_cpu_seconds_total", 0.0),
+            ("process_resident_memory_bytes", 1e6),
+            ("process_virtual_memory_bytes", 1e6),
+            ("process_start_time_seconds", 1e9),
+            ("process_open_fds", 3.0),
+            ("process_max_fds", 3.0),
+        ] {
+            let value = text.lines().find_map(|line| line.strip_prefix(name)).expect(name);
+            assert!(value.trim().parse::<f64>().unwrap() >= least, "{name}{value}");
+        }
     }
 }

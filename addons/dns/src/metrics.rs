@@ -4,15 +4,10 @@ use crate::message::{Request, Response};
 use crate::plugins::log;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
-use parking_lot::Mutex;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::histogram::Histogram;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
+use stdx::metrics::{HistogramVec, IntCounter, IntCounterVec, counter, counters, histograms};
 
 /// Upper bounds of the duration buckets in seconds.
 const SECONDS: [f64; 16] = [
@@ -43,137 +38,81 @@ const TYPES: [(RecordType, &str); 13] = [
 static SHARED: LazyLock<Metrics> = LazyLock::new(Metrics::register);
 
 /// Labels for server address and zone.
-#[derive(Debug, Clone, Copy, Hash, PartialEq, Eq, EncodeLabelSet)]
+#[derive(Debug, Clone)]
 pub(crate) struct ZoneLabels {
-    server: &'static str,
-    zone: &'static str,
-    view: &'static str,
+    server: String,
+    zone: String,
 }
 
 impl ZoneLabels {
     pub(crate) fn new(port: u16, zone: &str) -> Self {
-        Self { server: label(format!("dns://:{port}")), zone: label(zone.to_owned()), view: "" }
+        Self { server: format!("dns://:{port}"), zone: zone.to_owned() }
     }
-}
-
-/// Returns a static copy of a label value. Metrics keep their labels until the process exits, even
-/// if later Corefiles do not use them.
-fn label(value: String) -> &'static str {
-    static KNOWN: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut known = KNOWN.lock();
-    if let Some(label) = known.get(value.as_str()) {
-        return label;
-    }
-    let label: &'static str = value.leak();
-    known.insert(label);
-    label
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct RequestLabels {
-    server: &'static str,
-    zone: &'static str,
-    view: &'static str,
-    proto: &'static str,
-    family: &'static str,
-    r#type: &'static str,
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct SizeLabels {
-    server: &'static str,
-    zone: &'static str,
-    view: &'static str,
-    proto: &'static str,
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ResponseLabels {
-    server: &'static str,
-    zone: &'static str,
-    view: &'static str,
-    rcode: &'static str,
-    plugin: &'static str,
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct CacheLabels {
-    r#type: &'static str,
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ForwardLabels {
-    proxy_name: &'static str,
-    to: String,
-    rcode: &'static str,
 }
 
 struct Metrics {
-    requests: Family<RequestLabels, Counter>,
-    responses: Family<ResponseLabels, Counter>,
-    durations: Family<ZoneLabels, Histogram>,
-    request_sizes: Family<SizeLabels, Histogram>,
-    response_sizes: Family<SizeLabels, Histogram>,
-    cache_requests: Counter,
-    cache_hits: Family<CacheLabels, Counter>,
-    cache_misses: Counter,
-    forwarded: Family<ForwardLabels, Histogram>,
-    forward_rejects: Counter,
-    reloads_failed: Counter,
+    requests: IntCounterVec,
+    responses: IntCounterVec,
+    durations: HistogramVec,
+    request_sizes: HistogramVec,
+    response_sizes: HistogramVec,
+    cache_requests: IntCounter,
+    cache_hits: IntCounterVec,
+    cache_misses: IntCounter,
+    forwarded: HistogramVec,
+    forward_rejects: IntCounter,
+    reloads_failed: IntCounter,
 }
 
 impl Metrics {
     fn register() -> Self {
-        let seconds = || Histogram::new(SECONDS);
-        let bytes = || Histogram::new(BYTES);
-        let metrics = Self {
-            requests: Family::default(),
-            responses: Family::default(),
-            durations: Family::new_with_constructor(seconds),
-            request_sizes: Family::new_with_constructor(bytes),
-            response_sizes: Family::new_with_constructor(bytes),
-            cache_requests: Counter::default(),
-            cache_hits: Family::default(),
-            cache_misses: Counter::default(),
-            forwarded: Family::new_with_constructor(seconds),
-            forward_rejects: Counter::default(),
-            reloads_failed: Counter::default(),
-        };
-        let mut all = stdx::metrics::registry();
-        let all = all.sub_registry_with_prefix("coredns");
-        all.register("dns_requests", "DNS requests", metrics.requests.clone());
-        all.register("dns_responses", "DNS responses by code", metrics.responses.clone());
-        all.register(
-            "dns_request_duration_seconds",
-            "Duration of DNS requests",
-            metrics.durations.clone(),
-        );
-        all.register("dns_request_size_bytes", "Size of requests", metrics.request_sizes.clone());
-        all.register(
-            "dns_response_size_bytes",
-            "Size of responses",
-            metrics.response_sizes.clone(),
-        );
-        all.register("cache_requests", "Cache lookups", metrics.cache_requests.clone());
-        all.register("cache_hits", "Cache hits", metrics.cache_hits.clone());
-        all.register("cache_misses", "Cache misses", metrics.cache_misses.clone());
-        all.register(
-            "proxy_request_duration_seconds",
-            "Duration of requests to upstream resolvers",
-            metrics.forwarded.clone(),
-        );
-        let rejects = metrics.forward_rejects.clone();
-        all.register(
-            "forward_max_concurrent_rejects",
-            "Queries rejected because of max_concurrent",
-            rejects,
-        );
-        all.register(
-            "reload_failed",
-            "Failed reloads of the Corefile",
-            metrics.reloads_failed.clone(),
-        );
-        metrics
+        Self {
+            requests: counters(
+                "coredns_dns_requests_total",
+                "DNS requests.",
+                &["server", "zone", "view", "proto", "family", "type"],
+            ),
+            responses: counters(
+                "coredns_dns_responses_total",
+                "DNS responses by code.",
+                &["server", "zone", "view", "rcode", "plugin"],
+            ),
+            durations: histograms(
+                "coredns_dns_request_duration_seconds",
+                "Duration of DNS requests.",
+                &["server", "zone", "view"],
+                &SECONDS,
+            ),
+            request_sizes: histograms(
+                "coredns_dns_request_size_bytes",
+                "Size of requests.",
+                &["server", "zone", "view", "proto"],
+                &BYTES,
+            ),
+            response_sizes: histograms(
+                "coredns_dns_response_size_bytes",
+                "Size of responses.",
+                &["server", "zone", "view", "proto"],
+                &BYTES,
+            ),
+            cache_requests: counter("coredns_cache_requests_total", "Cache lookups."),
+            cache_hits: counters("coredns_cache_hits_total", "Cache hits.", &["type"]),
+            cache_misses: counter("coredns_cache_misses_total", "Cache misses."),
+            forwarded: histograms(
+                "coredns_proxy_request_duration_seconds",
+                "Duration of requests to upstream resolvers.",
+                &["proxy_name", "to", "rcode"],
+                &SECONDS,
+            ),
+            forward_rejects: counter(
+                "coredns_forward_max_concurrent_rejects_total",
+                "Queries rejected because of max_concurrent.",
+            ),
+            reloads_failed: counter(
+                "coredns_reload_failed_total",
+                "Failed reloads of the Corefile.",
+            ),
+        }
     }
 }
 
@@ -185,49 +124,37 @@ pub(crate) fn answered(
     bytes: usize,
     duration: Duration,
 ) {
-    let ZoneLabels { server, zone, view } = *labels;
+    let (server, zone, view) = (labels.server.as_str(), labels.zone.as_str(), "");
     let proto = if request.is_tcp { "tcp" } else { "udp" };
     let kind = TYPES.iter().find(|(kind, _)| *kind == request.query.query_type);
-    let request_labels = RequestLabels {
-        server,
-        zone,
-        view,
-        proto,
-        family: if request.client.is_ipv4() { "1" } else { "2" },
-        r#type: kind.map_or("other", |(_, name)| name),
-    };
-    SHARED.requests.get_or_create(&request_labels).inc();
-    let size_labels = SizeLabels { server, zone, view, proto };
-    SHARED.request_sizes.get_or_create(&size_labels).observe(request.size as f64);
-    SHARED.response_sizes.get_or_create(&size_labels).observe(bytes as f64);
-    let response_labels = ResponseLabels {
-        server,
-        zone,
-        view,
-        rcode: log::code(response.code),
-        plugin: response.plugin,
-    };
-    SHARED.responses.get_or_create(&response_labels).inc();
-    SHARED.durations.get_or_create(labels).observe(duration.as_secs_f64());
+    let kind = kind.map_or("other", |(_, name)| name);
+    let family = if request.client.is_ipv4() { "1" } else { "2" };
+    SHARED.requests.with_label_values(&[server, zone, view, proto, family, kind]).inc();
+    let size_labels = [server, zone, view, proto];
+    SHARED.request_sizes.with_label_values(&size_labels).observe(request.size as f64);
+    SHARED.response_sizes.with_label_values(&size_labels).observe(bytes as f64);
+    let response_labels = [server, zone, view, log::code(response.code), response.plugin];
+    SHARED.responses.with_label_values(&response_labels).inc();
+    SHARED.durations.with_label_values(&[server, zone, view]).observe(duration.as_secs_f64());
 }
 
 /// Counts a cache lookup. `hit` is `None` for a miss, else whether the response is negative.
 pub(crate) fn cache_request(hit: Option<bool>) {
     SHARED.cache_requests.inc();
     match hit {
-        None => drop(SHARED.cache_misses.inc()),
+        None => SHARED.cache_misses.inc(),
         Some(is_denial) => {
             let r#type = if is_denial { "denial" } else { "success" };
-            SHARED.cache_hits.get_or_create(&CacheLabels { r#type }).inc();
+            SHARED.cache_hits.with_label_values(&[r#type]).inc();
         }
     }
 }
 
 /// Records the duration of a request to an upstream resolver.
 pub(crate) fn forwarded(to: SocketAddr, code: ResponseCode, duration: Duration) {
-    let labels =
-        ForwardLabels { proxy_name: "forward", to: to.to_string(), rcode: log::code(code) };
-    SHARED.forwarded.get_or_create(&labels).observe(duration.as_secs_f64());
+    let to = to.to_string();
+    let labels = ["forward", to.as_str(), log::code(code)];
+    SHARED.forwarded.with_label_values(&labels).observe(duration.as_secs_f64());
 }
 
 /// Counts a query rejected because of `max_concurrent`.

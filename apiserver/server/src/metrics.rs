@@ -1,12 +1,10 @@
 //! Request metrics: count by verb, resource and code, duration, and requests in flight.
 
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::Histogram;
 use std::sync::LazyLock;
 use std::time::Duration;
+use stdx::metrics::{
+    HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, counters, gauges, histograms,
+};
 
 use crate::kind::Kinds;
 use crate::request_info::RequestInfo;
@@ -37,18 +35,9 @@ const VERBS: [&str; 15] = [
 /// Metrics of the process, registered at first use, because tests run several servers in one process.
 static SHARED: LazyLock<Metrics> = LazyLock::new(Metrics::register);
 
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Request {
-    verb: &'static str,
-    group: &'static str,
-    version: &'static str,
-    resource: &'static str,
-    code: u16,
-}
-
 /// Labels of a request. Their values are limited to known verbs and kinds, because each distinct value stays in
 /// memory.
-#[derive(Debug, Clone, Copy, Hash, PartialEq, Eq, EncodeLabelSet)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Labels {
     verb: &'static str,
     group: &'static str,
@@ -69,20 +58,15 @@ impl Labels {
     }
 }
 
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct RequestKind {
-    request_kind: &'static str,
-}
-
 #[derive(Clone)]
 pub(crate) struct Metrics {
-    requests: Family<Request, Counter>,
-    durations: Family<Labels, Histogram, fn() -> Histogram>,
-    running: Family<RequestKind, Gauge>,
+    requests: IntCounterVec,
+    durations: HistogramVec,
+    running: IntGaugeVec,
 }
 
 /// Guard of a request in flight.
-pub(crate) struct Running(Gauge);
+pub(crate) struct Running(IntGauge);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -96,26 +80,30 @@ impl Metrics {
     }
 
     fn register() -> Self {
-        let histogram: fn() -> Histogram = || Histogram::new(BUCKETS);
-        let metrics = Self {
-            requests: Family::default(),
-            durations: Family::new_with_constructor(histogram),
-            running: Family::default(),
-        };
-        let mut registry = stdx::metrics::registry();
-        let text = "Completed requests by verb, resource and code";
-        registry.register("apiserver_request", text, metrics.requests.clone());
-        let text = "Duration of requests except watches, in seconds";
-        registry.register("apiserver_request_duration_seconds", text, metrics.durations.clone());
-        let text = "Requests in flight";
-        registry.register("apiserver_current_inflight_requests", text, metrics.running.clone());
-        metrics
+        Self {
+            requests: counters(
+                "apiserver_request_total",
+                "Completed requests by verb, resource and code.",
+                &["verb", "group", "version", "resource", "code"],
+            ),
+            durations: histograms(
+                "apiserver_request_duration_seconds",
+                "Duration of requests except watches, in seconds.",
+                &["verb", "group", "version", "resource"],
+                &BUCKETS,
+            ),
+            running: gauges(
+                "apiserver_current_inflight_requests",
+                "Requests in flight.",
+                &["request_kind"],
+            ),
+        }
     }
 
     /// Counts a request as in flight until the guard is dropped.
     pub(crate) fn begin(&self, info: &RequestInfo) -> Running {
         let request_kind = if info.reads() { "readOnly" } else { "mutating" };
-        let gauge = self.running.get_or_create(&RequestKind { request_kind }).clone();
+        let gauge = self.running.with_label_values(&[request_kind]);
         gauge.inc();
         Running(gauge)
     }
@@ -124,9 +112,12 @@ impl Metrics {
     pub(crate) fn end(&self, labels: Labels, code: u16, took: Duration) {
         let Labels { verb, group, version, resource } = labels;
         if verb != "WATCH" {
-            self.durations.get_or_create(&labels).observe(took.as_secs_f64());
+            let labels = [verb, group, version, resource];
+            self.durations.with_label_values(&labels).observe(took.as_secs_f64());
         }
-        self.requests.get_or_create(&Request { verb, group, version, resource, code }).inc();
+        let status = http::StatusCode::from_u16(code);
+        let code = status.as_ref().map_or("", http::StatusCode::as_str);
+        self.requests.with_label_values(&[verb, group, version, resource, code]).inc();
     }
 }
 

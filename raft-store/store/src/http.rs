@@ -34,7 +34,7 @@ pub(crate) async fn respond<B>(handle: &Handle, request: &Request<B>) -> Respons
         "/debug/vars" => json(metrics::expvar::text(&handle.inner)),
         "/metrics" => {
             let mut response = text(StatusCode::OK, metrics::exposition::text(&handle.inner));
-            let kind = http::HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+            let kind = http::HeaderValue::from_static(stdx::metrics::MEDIA_TYPE);
             response.headers_mut().insert(CONTENT_TYPE, kind);
             response
         }

@@ -5,13 +5,13 @@
 //!
 //! Not served: open files, sockets and ulimits of containers, and other cgroups of the machine.
 
-use super::exposition::{Exposition, Kind, Labels, seconds};
-use super::{NodeView, PodView, Sample};
+use super::{NodeView, PodView, Sample, seconds};
 use crate::node::machine::{self, Disk};
 use nix::sys::stat;
 use runtime::stats::{DeviceIo, Interface, Pressure};
 use runtime::{DiskUsage, Resources, Stats};
 use std::collections::HashMap;
+use stdx::metrics::{Exposition, Kind, Labels};
 
 /// Default length of a CPU period in microseconds.
 const CPU_PERIOD: u64 = 100_000;
@@ -255,7 +255,7 @@ pub(crate) fn encode(node: &NodeView, pods: &[PodView], sample: Option<&Sample>)
     }
     let name = "container_scrape_error";
     text.family(name, Kind::Gauge, "1 if the usage could not be measured, else 0");
-    text.sample(name, &[], f64::from(u8::from(sample.is_none())), None);
+    text.sample(&[], f64::from(u8::from(sample.is_none())), None);
     text.finish()
 }
 
@@ -274,7 +274,7 @@ fn encode_machine(text: &mut Exposition, node: &NodeView) {
         ("kernelVersion", &*info.kernel_version),
         ("osVersion", &*info.os_image),
     ];
-    text.sample(name, &[&versions], 1.0, None);
+    text.sample(&[&versions], 1.0, None);
     let labels = [
         ("boot_id", &*info.boot_id),
         ("machine_id", &*info.machine_id),
@@ -288,7 +288,7 @@ fn encode_machine(text: &mut Exposition, node: &NodeView) {
         ("machine_swap_bytes", "Swap space in bytes", swap as f64),
     ] {
         text.family(name, Kind::Gauge, help);
-        text.sample(name, &[&labels], value, None);
+        text.sample(&[&labels], value, None);
     }
 }
 
@@ -365,7 +365,7 @@ fn encode_metrics(text: &mut Exposition, rows: &[Row<'_>]) {
         text.family(name, *kind, help);
         for row in rows {
             if let Some(value) = value(row) {
-                text.sample(name, &[&row.labels], value, Some(row.stats.at));
+                text.sample(&[&row.labels], value, Some(row.stats.at));
             }
         }
     }
@@ -373,7 +373,7 @@ fn encode_metrics(text: &mut Exposition, rows: &[Row<'_>]) {
         text.family(name, *kind, help);
         for row in rows {
             values(row, &mut |labels, value| {
-                text.sample(name, &[labels, &row.labels], value, Some(row.stats.at));
+                text.sample(&[labels, &row.labels], value, Some(row.stats.at));
             });
         }
     }

@@ -1,12 +1,12 @@
 //! `/metrics`: the agent's own metrics, and the disk usage of claimed volumes.
 
 use super::PodView;
-use super::exposition::{Exposition, Kind};
 use crate::pod::ephemeral_storage::VolumeUsage;
 use crate::pod::runtime_pod::is_running;
 use crate::volume::claim;
 use runtime::ContainerState;
 use std::collections::BTreeMap;
+use stdx::metrics::{Exposition, Kind};
 
 /// A metric of volumes with a claim.
 struct VolumeMetric {
@@ -53,11 +53,11 @@ pub(crate) fn encode(node: &str, pods: &[PodView]) -> String {
     let mut text = Exposition::default();
     let name = "kubelet_node_name";
     text.family(name, Kind::Gauge, "[ALPHA] Name of the node; the value is always 1");
-    text.sample(name, &[&[("node", node)]], 1.0, None);
+    text.sample(&[&[("node", node)]], 1.0, None);
     let name = "kubelet_running_pods";
     text.family(name, Kind::Gauge, "[ALPHA] Number of Pods with a running sandbox");
     let running = pods.iter().filter(|pod| pod.runtime_pod.is_sandbox_ready()).count();
-    text.sample(name, &[], running as f64, None);
+    text.sample(&[], running as f64, None);
     let mut states: BTreeMap<&str, u32> = BTreeMap::new();
     for container in pods.iter().flat_map(|pod| &pod.runtime_pod.containers) {
         let state = match container.state {
@@ -71,7 +71,7 @@ pub(crate) fn encode(node: &str, pods: &[PodView]) -> String {
     let name = "kubelet_running_containers";
     text.family(name, Kind::Gauge, "[ALPHA] Number of containers by state");
     for (state, count) in states {
-        text.sample(name, &[&[("container_state", state)]], f64::from(count), None);
+        text.sample(&[&[("container_state", state)]], f64::from(count), None);
     }
     // Several Pods may use the same claim.
     let mut claims: BTreeMap<(&str, String), VolumeUsage> = BTreeMap::new();
@@ -88,7 +88,7 @@ pub(crate) fn encode(node: &str, pods: &[PodView]) -> String {
         text.family(name, Kind::Gauge, help);
         for ((namespace, claim), usage) in &claims {
             let labels = [("namespace", *namespace), ("persistentvolumeclaim", &**claim)];
-            text.sample(name, &[&labels], value(usage) as f64, None);
+            text.sample(&[&labels], value(usage) as f64, None);
         }
     }
     text.finish()

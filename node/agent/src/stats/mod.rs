@@ -16,7 +16,6 @@
 //! | `/stats/summary` | [`summary`] |
 
 pub(crate) mod cadvisor;
-pub(crate) mod exposition;
 pub(crate) mod kubelet;
 pub(crate) mod probes;
 pub(crate) mod resource;
@@ -170,6 +169,11 @@ impl NodeView {
     fn disk(&self) -> Disk {
         machine::disk(&self.data_dir).unwrap_or_default()
     }
+}
+
+/// Converts nanoseconds to seconds.
+fn seconds(nanos: u64) -> f64 {
+    nanos as f64 / 1e9
 }
 
 #[cfg(test)]

@@ -1,15 +1,12 @@
 //! `/metrics/probes`: results and durations of probes.
 
-use super::exposition::{Exposition, Kind};
 use crate::pod::handle::ProbeType;
 use crate::pod::spec::PodId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Upper bounds of the duration histogram in seconds, Prometheus' defaults.
-const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+use stdx::metrics::{DEFAULT_BUCKETS, Exposition, Histogram, Kind, unregistered_histogram};
 
 /// Counters of all running probes.
 #[derive(Clone, Default)]
@@ -24,13 +21,17 @@ struct Key {
     probe: &'static str,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug)]
 struct Counters {
-    successes: u64,
+    /// Durations of successful attempts in seconds.
+    successes: Histogram,
     failures: u64,
-    /// Durations of successful attempts, per bucket.
-    buckets: [u64; BUCKETS.len()],
-    seconds: f64,
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        Self { successes: unregistered_histogram(DEFAULT_BUCKETS), failures: 0 }
+    }
 }
 
 /// Counters of one probe, which end with it.
@@ -65,19 +66,20 @@ impl ProbeMetrics {
         let mut text = Exposition::default();
         let name = "process_start_time_seconds";
         text.family(name, Kind::Gauge, "[ALPHA] Start time of the process in seconds since 1970");
-        text.sample(name, &[], started_at, None);
+        text.sample(&[], started_at, None);
         let name = "prober_probe_duration_seconds";
         text.family(name, Kind::Histogram, "[ALPHA] Duration of successful probes in seconds");
-        for (key, counters) in all.iter().filter(|(_, counters)| counters.successes > 0) {
-            encode_duration(&mut text, key, counters);
+        for (key, counters) in all.iter().filter(|(_, one)| one.successes.get_sample_count() > 0) {
+            text.histogram(&[&key.labels()], &counters.successes);
         }
         let name = "prober_probe_total";
         text.family(name, Kind::Counter, "[BETA] Number of probes by result");
         for (key, counters) in &all {
-            let results = [("successful", counters.successes), ("failed", counters.failures)];
+            let successes = counters.successes.get_sample_count();
+            let results = [("successful", successes), ("failed", counters.failures)];
             for (result, count) in results.into_iter().filter(|(_, count)| *count > 0) {
                 let own = [("pod_uid", &*key.uid), ("result", result)];
-                text.sample(name, &[&key.labels(), &own], count as f64, None);
+                text.sample(&[&key.labels(), &own], count as f64, None);
             }
         }
         text.finish()
@@ -95,34 +97,15 @@ impl Key {
     }
 }
 
-fn encode_duration(text: &mut Exposition, key: &Key, counters: &Counters) {
-    let labels = key.labels();
-    let mut count = 0;
-    for (bound, own) in BUCKETS.iter().zip(counters.buckets) {
-        count += own;
-        let bound = bound.to_string();
-        let name = "prober_probe_duration_seconds_bucket";
-        text.sample(name, &[&labels, &[("le", &bound)]], count as f64, None);
-    }
-    let total = counters.successes as f64;
-    text.sample("prober_probe_duration_seconds_bucket", &[&labels, &[("le", "+Inf")]], total, None);
-    text.sample("prober_probe_duration_seconds_sum", &[&labels], counters.seconds, None);
-    text.sample("prober_probe_duration_seconds_count", &[&labels], total, None);
-}
-
 impl ProbeCounter {
     /// Counts an attempt.
     pub(crate) fn add(&self, succeeded: bool, duration: Duration) {
         let mut all = self.all.0.lock();
         let counters = all.entry(self.key.clone()).or_default();
-        if !succeeded {
+        if succeeded {
+            counters.successes.observe(duration.as_secs_f64());
+        } else {
             counters.failures += 1;
-            return;
-        }
-        counters.successes += 1;
-        counters.seconds += duration.as_secs_f64();
-        if let Some(at) = BUCKETS.iter().position(|bound| duration.as_secs_f64() <= *bound) {
-            counters.buckets[at] += 1;
         }
     }
 }

@@ -1,9 +1,9 @@
 //! `/metrics/resource`: CPU, memory and swap of node, Pods and containers, as metrics-server reads
 //! them.
 
-use super::exposition::{Exposition, Kind, seconds};
-use super::{PodView, Sample};
+use super::{PodView, Sample, seconds};
 use runtime::Stats;
+use stdx::metrics::{Exposition, Kind};
 
 /// A metric of the node, of Pods and of containers.
 struct Metric {
@@ -50,7 +50,7 @@ pub(crate) fn encode(pods: &[PodView], sample: Option<&Sample>) -> String {
     }
     let name = "resource_scrape_error";
     text.family(name, Kind::Gauge, "[STABLE] 1 if the usage could not be measured, else 0");
-    text.sample(name, &[], f64::from(u8::from(sample.is_none())), None);
+    text.sample(&[], f64::from(u8::from(sample.is_none())), None);
     text.finish()
 }
 
@@ -58,19 +58,19 @@ fn encode_sample(text: &mut Exposition, pods: &[PodView], sample: &Sample) {
     let stats = &sample.stats;
     for Metric { names: [of_node, of_pod, of_container], kind, help, value } in METRICS {
         text.family(of_node, *kind, help);
-        text.sample(of_node, &[], value(&stats.machine), Some(stats.machine.at));
+        text.sample(&[], value(&stats.machine), Some(stats.machine.at));
         text.family(of_pod, *kind, help);
         for pod in pods {
             let Some(sandbox) = pod.sandbox(stats) else { continue };
             let labels = [("namespace", &*pod.id.namespace), ("pod", &*pod.id.name)];
-            text.sample(of_pod, &[&labels], value(&sandbox.total), Some(sandbox.total.at));
+            text.sample(&[&labels], value(&sandbox.total), Some(sandbox.total.at));
         }
         text.family(of_container, *kind, help);
         for pod in pods {
             let labels = [("namespace", &*pod.id.namespace), ("pod", &*pod.id.name)];
             for (container, usage) in pod.containers(stats) {
                 let name = [("container", &*container.config.name)];
-                text.sample(of_container, &[&name, &labels], value(usage), Some(usage.at));
+                text.sample(&[&name, &labels], value(usage), Some(usage.at));
             }
         }
     }
@@ -80,12 +80,7 @@ fn encode_sample(text: &mut Exposition, pods: &[PodView], sample: &Sample) {
         let labels = [("namespace", &*pod.id.namespace), ("pod", &*pod.id.name)];
         for (container, _) in pod.containers(stats) {
             let started_at = container.started_at as f64 / 1e9;
-            text.sample(
-                name,
-                &[&[("container", &container.config.name)], &labels],
-                started_at,
-                None,
-            );
+            text.sample(&[&[("container", &container.config.name)], &labels], started_at, None);
         }
     }
 }

@@ -3,8 +3,8 @@
 
 use consensus::Role;
 use serde_json::{Value, json};
+use stdx::metrics::process;
 
-use super::process;
 use crate::member::Components;
 
 pub(crate) fn text(inner: &Components) -> String {

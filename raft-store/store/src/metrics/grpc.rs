@@ -3,7 +3,6 @@
 
 use std::{
     collections::HashMap,
-    fmt::Write,
     sync::{
         Arc, LazyLock,
         atomic::{AtomicU64, Ordering},
@@ -17,6 +16,7 @@ use hyper::body::Frame;
 use parking_lot::RwLock;
 use prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorSet;
+use stdx::metrics::{Exposition, Kind};
 use stdx::serve::{Body as ResponseBody, BoxError};
 use tonic::{Code, Status, body::Body};
 
@@ -28,6 +28,12 @@ struct Method {
     service: String,
     name: String,
     kind: &'static str,
+}
+
+impl Method {
+    fn labels(&self) -> [(&str, &str); 3] {
+        [("grpc_method", &self.name), ("grpc_service", &self.service), ("grpc_type", self.kind)]
+    }
 }
 
 /// All methods, and their positions by path. Other paths are not counted, because clients choose
@@ -156,48 +162,39 @@ impl Grpc {
         add(bytes, piece.len() as u64);
     }
 
-    pub(super) fn write(&self, text: &mut String) {
+    pub(super) fn collect(&self, text: &mut Exposition) {
         let counts = &self.counts;
-        let mut lines: [String; 4] = Default::default();
-        let [started, handled, received, sent] = &mut lines;
-        for (Method { service, name, kind }, calls) in METHODS.all.iter().zip(&counts.calls) {
-            if read(&calls.started) == 0 {
-                continue;
+        let called =
+            || METHODS.all.iter().zip(&counts.calls).filter(|(_, calls)| read(&calls.started) > 0);
+        let mut by_method = |name, help, counter: fn(&Calls) -> &AtomicU64| {
+            text.family(name, Kind::Counter, help);
+            for (method, calls) in called() {
+                text.sample(&[&method.labels()], read(counter(calls)) as f64, None);
             }
-            let labels =
-                format!("grpc_method=\"{name}\",grpc_service=\"{service}\",grpc_type=\"{kind}\"");
-            line(started, "started_total", &labels, read(&calls.started));
-            line(received, "msg_received_total", &labels, read(&calls.received));
-            line(sent, "msg_sent_total", &labels, read(&calls.sent));
-            for (code, count) in (0..).zip(&calls.handled).filter(|(_, count)| read(count) > 0) {
-                let labels = format!("grpc_code=\"{}\",{labels}", code_name(Code::from_i32(code)));
-                line(handled, "handled_total", &labels, read(count));
-            }
-        }
-        for ((name, help), lines) in [
-            ("started_total", "Calls started."),
-            ("handled_total", "Calls completed, by status code."),
-            ("msg_received_total", "Messages received from clients."),
-            ("msg_sent_total", "Messages sent to clients."),
-        ]
-        .iter()
-        .zip(&lines)
-        {
-            super::push(text, &format!("grpc_server_{name}"), "counter", help, lines);
-        }
-        let name = "etcd_server_client_requests_total";
-        let line = |Requests { kind, version, count }: &Requests| {
-            let version = version.replace(['"', '\\', '\n'], "");
-            format!("{name}{{client_api_version=\"{version}\",type=\"{kind}\"}} {}\n", read(count))
         };
-        let lines: String = counts.requests.read().iter().map(line).collect();
-        super::push(text, name, "counter", "Requests by API version of the client.", &lines);
+        by_method("grpc_server_started_total", "Calls started.", |calls| &calls.started);
+        let help = "Messages received from clients.";
+        by_method("grpc_server_msg_received_total", help, |calls| &calls.received);
+        by_method("grpc_server_msg_sent_total", "Messages sent to clients.", |calls| &calls.sent);
+        text.family("grpc_server_handled_total", Kind::Counter, "Calls completed, by status code.");
+        for (method, calls) in called() {
+            for (code, count) in (0..).zip(&calls.handled).filter(|(_, count)| read(count) > 0) {
+                let code = [("grpc_code", code_name(Code::from_i32(code)))];
+                text.sample(&[&code, &method.labels()], read(count) as f64, None);
+            }
+        }
+        let help = "Requests by API version of the client.";
+        text.family("etcd_server_client_requests_total", Kind::Counter, help);
+        for Requests { kind, version, count } in counts.requests.read().iter() {
+            let labels = [("client_api_version", version.as_str()), ("type", *kind)];
+            text.sample(&[&labels], read(count) as f64, None);
+        }
         for (name, help, value) in [
             ("received", "Bytes received from clients.", read(&counts.received_bytes)),
             ("sent", "Bytes sent to clients.", read(&counts.sent_bytes)),
         ] {
             let name = format!("etcd_network_client_grpc_{name}_bytes_total");
-            super::push(text, &name, "counter", help, &format!("{name} {value}\n"));
+            text.counter(&name, help, value);
         }
     }
 }
@@ -206,11 +203,6 @@ impl Grpc {
 enum Direction {
     In,
     Out,
-}
-
-fn line(text: &mut String, name: &str, labels: &str, value: u64) {
-    let written = writeln!(text, "grpc_server_{name}{{{labels}}} {value}");
-    written.expect("writing to a String cannot fail");
 }
 
 /// A counted call; dropping it counts it as canceled.

@@ -3,27 +3,31 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use stdx::metrics::{Exposition, Histogram, Kind, unregistered_histogram};
+
 /// Histogram buckets with the upper bounds 1, 2, 4 … 2^23 seconds.
 const BUCKETS: usize = 24;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Leases {
-    granted: AtomicU64,
     revoked: AtomicU64,
     renewed: AtomicU64,
     expired: AtomicU64,
-    /// Grants by bucket; the last one is unbounded.
-    seconds: [AtomicU64; BUCKETS + 1],
-    total: AtomicU64,
+    /// Time to live of each grant in seconds.
+    granted: Histogram,
+}
+
+impl Default for Leases {
+    fn default() -> Self {
+        let bounds: [f64; BUCKETS] = std::array::from_fn(|at| f64::from(1_u32 << at));
+        let granted = unregistered_histogram(&bounds);
+        Self { revoked: 0.into(), renewed: 0.into(), expired: 0.into(), granted }
+    }
 }
 
 impl Leases {
     pub(crate) fn grant(&self, seconds: i64) {
-        let seconds = u64::try_from(seconds).unwrap_or(0);
-        let bound = (0..BUCKETS).find(|bound| seconds <= 1 << bound).unwrap_or(BUCKETS);
-        add(&self.seconds[bound], 1);
-        add(&self.total, seconds);
-        add(&self.granted, 1);
+        self.granted.observe(seconds.max(0) as f64);
     }
 
     pub(crate) fn revoke(&self) {
@@ -38,28 +42,20 @@ impl Leases {
         add(&self.expired, count);
     }
 
-    pub(super) fn write(&self, text: &mut String) {
+    pub(super) fn collect(&self, text: &mut Exposition) {
+        let granted = self.granted.get_sample_count();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         for (name, help, value) in [
-            ("etcd_debugging_lease_granted_total", "Leases granted.", count(&self.granted)),
+            ("etcd_debugging_lease_granted_total", "Leases granted.", granted),
             ("etcd_debugging_lease_revoked_total", "Leases revoked.", count(&self.revoked)),
             ("etcd_debugging_lease_renewed_total", "Leases renewed.", count(&self.renewed)),
             ("etcd_debugging_server_lease_expired_total", "Leases expired.", count(&self.expired)),
         ] {
-            super::push(text, name, "counter", help, &format!("{name} {value}\n"));
+            text.counter(name, help, value);
         }
-        let name = "etcd_debugging_lease_ttl_total";
-        let (mut lines, mut below) = (String::new(), 0);
-        for (bound, counter) in self.seconds.iter().enumerate() {
-            below += count(counter);
-            let bound = match bound {
-                BUCKETS => "+Inf".to_owned(),
-                bound => (1_u64 << bound).to_string(),
-            };
-            lines.push_str(&format!("{name}_bucket{{le=\"{bound}\"}} {below}\n"));
-        }
-        lines.push_str(&format!("{name}_sum {}\n{name}_count {below}\n", count(&self.total)));
-        super::push(text, name, "histogram", "Time to live of granted leases in seconds.", &lines);
+        let help = "Time to live of granted leases in seconds.";
+        text.family("etcd_debugging_lease_ttl_total", Kind::Histogram, help);
+        text.histogram(&[], &self.granted);
     }
 }
 
@@ -77,8 +73,9 @@ mod tests {
         for seconds in [1, 2, 3, 60, 9_000_000_000] {
             leases.grant(seconds);
         }
-        let mut text = String::new();
-        leases.write(&mut text);
+        let mut text = Exposition::default();
+        leases.collect(&mut text);
+        let text = text.finish();
         for line in [
             "etcd_debugging_lease_granted_total 5",
             "etcd_debugging_lease_ttl_total_bucket{le=\"1\"} 1",

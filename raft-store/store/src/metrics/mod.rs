@@ -9,12 +9,8 @@ mod grpc;
 mod leases;
 #[cfg(test)]
 pub(crate) mod names;
-mod process;
 
-use std::{
-    fmt::Write,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -48,17 +44,4 @@ impl Metrics {
             increment(&self.leader_changes);
         }
     }
-}
-
-struct Sample {
-    name: &'static str,
-    kind: &'static str,
-    help: &'static str,
-    value: f64,
-}
-
-/// Adds the samples of a metric with its description.
-fn push(text: &mut String, name: &str, kind: &str, help: &str, lines: &str) {
-    let written = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{lines}");
-    written.expect("writing to a String cannot fail");
 }

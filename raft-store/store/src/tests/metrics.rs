@@ -12,8 +12,11 @@ use crate::metrics::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_metric_of_etcd_is_served_or_missing_for_a_reason() {
-    let cluster = Cluster::start(1).await;
-    let handle = cluster.handle(cluster.leader().await);
+    // Families appear with their first sample, which some get from a peer or a call.
+    let cluster = Cluster::start(2).await;
+    let leader = cluster.leader().await;
+    KvClient::new(cluster.connect(leader).await).put(put("a", "1")).await.unwrap();
+    let handle = cluster.handle(leader);
     let text = metrics::exposition::text(&handle.inner);
     let is_served = |name: &str| text.contains(&format!("# TYPE {name} "));
     let has_reason = |name: &str| MISSING.iter().any(|(known, _)| *known == name);
@@ -69,4 +72,14 @@ async fn requests_keys_leases_and_fsyncs_are_counted() {
     assert!(fsyncs.parse::<u64>().unwrap() > 0);
     assert_eq!(samples["etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"}"], fsyncs);
     assert!(samples["process_resident_memory_bytes"].parse::<f64>().unwrap() > 1e6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_in_one_process_count_separately() {
+    let cluster = Cluster::start(2).await;
+    cluster.leader().await;
+    KvClient::new(cluster.connect(0).await).put(put("a", "1")).await.unwrap();
+    let has_put =
+        |at| metrics::exposition::text(&cluster.handle(at).inner).contains(r#"grpc_method="Put""#);
+    assert_eq!([has_put(0), has_put(1)], [true, false]);
 }
