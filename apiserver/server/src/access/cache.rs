@@ -1,12 +1,10 @@
 //! Cache of decisions about tokens and requests, by a hash of what they are about.
 
-use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Maximum number of entries; the cache is cleared when it is full.
+/// Maximum number of entries; beyond it, a new one replaces one that is seldom used.
 const CAPACITY: usize = 10_000;
 
 /// SHA-256 of the parts that a decision depends on.
@@ -14,20 +12,19 @@ pub(crate) type Key = [u8; 32];
 
 /// Decisions with their expiry.
 #[derive(Debug)]
-pub(crate) struct Cache<V>(Mutex<HashMap<Key, (Instant, V)>>);
+pub(crate) struct Cache<V>(quick_cache::sync::Cache<Key, (Instant, V)>);
 
-impl<V> Default for Cache<V> {
+impl<V: Clone> Default for Cache<V> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self(quick_cache::sync::Cache::new(CAPACITY))
     }
 }
 
 impl<V: Clone> Cache<V> {
     /// Returns a decision that has not expired.
     pub(crate) fn get(&self, key: &Key) -> Option<V> {
-        let entries = self.0.lock();
-        let (expiry, value) = entries.get(key)?;
-        (Instant::now() < *expiry).then(|| value.clone())
+        let (expiry, value) = self.0.get(key)?;
+        (Instant::now() < expiry).then_some(value)
     }
 
     /// Keeps a decision for `ttl`; zero keeps nothing.
@@ -35,11 +32,7 @@ impl<V: Clone> Cache<V> {
         if ttl.is_zero() {
             return;
         }
-        let mut entries = self.0.lock();
-        if entries.len() >= CAPACITY {
-            entries.clear();
-        }
-        entries.insert(key, (Instant::now() + ttl, value));
+        self.0.insert(key, (Instant::now() + ttl, value));
     }
 }
 
@@ -64,5 +57,18 @@ mod tests {
         assert_eq!(cache.get(&token_key("token", &[])), None);
         tokio::time::advance(Duration::from_secs(10)).await;
         assert_eq!(cache.get(&key), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_decision_in_use_survives_a_full_cache() {
+        let (cache, ttl) = (Cache::default(), Duration::from_secs(10));
+        let used = token_key("used", &[]);
+        cache.insert(used, 0, ttl);
+        for other in 1..=2 * CAPACITY {
+            cache.insert(token_key(&other.to_string(), &[]), other, ttl);
+            assert_eq!(cache.get(&used), Some(0), "after {other} others");
+        }
+        // Each shard rounds its share up.
+        assert!(cache.0.len() < CAPACITY + CAPACITY / 10);
     }
 }

@@ -6,10 +6,8 @@
 //! are not. The API server and administrators need no review.
 
 use http::{HeaderMap, Method, Response, header};
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
 use std::time::Duration;
 use stdx::serve::{Body, PeerInfo};
 use tokio::time::Instant;
@@ -265,31 +263,22 @@ impl Subject {
 }
 
 /// Results of reviews with their expiry times, by a hash of the key: tokens are not kept.
-struct Cache<V>(Mutex<HashMap<[u8; 32], (Instant, V)>>);
+struct Cache<V>(quick_cache::sync::Cache<[u8; 32], (Instant, V)>);
 
-impl<V> Default for Cache<V> {
+impl<V: Clone> Default for Cache<V> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self(quick_cache::sync::Cache::new(CACHE_CAPACITY))
     }
 }
 
 impl<V: Clone> Cache<V> {
     fn get(&self, key: &str) -> Option<V> {
-        let entries = self.0.lock();
-        let (expires_at, value) = entries.get(&<[u8; 32]>::from(Sha256::digest(key)))?;
-        (*expires_at > Instant::now()).then(|| value.clone())
+        let (expires_at, value) = self.0.get(&<[u8; 32]>::from(Sha256::digest(key)))?;
+        (expires_at > Instant::now()).then_some(value)
     }
 
     fn insert(&self, key: &str, value: V, ttl: Duration) {
-        let now = Instant::now();
-        let mut entries = self.0.lock();
-        if entries.len() >= CACHE_CAPACITY {
-            entries.retain(|_, (expires_at, _)| *expires_at > now);
-        }
-        if entries.len() >= CACHE_CAPACITY {
-            entries.clear();
-        }
-        entries.insert(Sha256::digest(key).into(), (now + ttl, value));
+        self.0.insert(Sha256::digest(key).into(), (Instant::now() + ttl, value));
     }
 }
 
@@ -326,7 +315,7 @@ mod tests {
         for key in 0..=CACHE_CAPACITY {
             cache.insert(&key.to_string(), false, Duration::from_secs(1));
         }
-        assert!(cache.0.lock().len() <= CACHE_CAPACITY);
+        assert!(cache.0.len() <= CACHE_CAPACITY);
     }
 
     /// Reviews the token `good` as user `bob`, and allows it to `get` `nodes/metrics`. Counts the reviews.
