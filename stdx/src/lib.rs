@@ -8,6 +8,7 @@ pub mod csr;
 pub mod failure_log;
 pub mod file;
 pub mod go_duration;
+pub mod jwt;
 pub mod metrics;
 pub mod pki;
 pub mod reload;

@@ -1,21 +1,15 @@
 //! JWTs signed with ES512, on the curve P-521, which the JWT library doesn't support.
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use p521::{
     SecretKey,
-    ecdsa::{
-        Signature, SigningKey, VerifyingKey,
-        signature::{Signer as _, Verifier as _},
-    },
+    ecdsa::{SigningKey, VerifyingKey},
     pkcs8::DecodePrivateKey as _,
 };
 use rustls::pki_types::{PrivateKeyDer, pem::PemObject as _};
 use serde_json::Value;
+use stdx::jwt::{self, ES512};
 
 use super::keys;
-
-/// Name of the algorithm in headers and options.
-pub(super) const ALGORITHM: &str = "ES512";
 
 pub(super) struct Keys {
     /// `None` if this member has only the public key.
@@ -31,8 +25,7 @@ pub(super) fn load(private: Option<&[u8]>, public: Option<&[u8]>) -> Result<Keys
         let verifying = public.ok_or("missing key data")?;
         return Ok(Keys { signing: None, verifying });
     };
-    let signing =
-        private_key(private).ok_or_else(|| format!("invalid private key for {ALGORITHM}"))?;
+    let signing = private_key(private).ok_or_else(|| format!("invalid private key for {ES512}"))?;
     let verifying = VerifyingKey::from(&signing);
     let is_its =
         |public: &VerifyingKey| public.to_encoded_point(false) == verifying.to_encoded_point(false);
@@ -59,27 +52,13 @@ impl Keys {
     pub(super) fn sign(
         &self,
         claims: &impl serde::Serialize,
-    ) -> Option<serde_json::Result<String>> {
-        let signing = self.signing.as_ref()?;
-        let head = serde_json::json!({ "typ": "JWT", "alg": ALGORITHM }).to_string();
-        Some(serde_json::to_vec(claims).map(|claims| {
-            let text = format!("{}.{}", encode(head.as_bytes()), encode(&claims));
-            let signature: Signature = signing.sign(text.as_bytes());
-            format!("{text}.{}", encode(&signature.to_bytes()))
-        }))
+    ) -> Option<Result<String, jwt::Error>> {
+        Some(jwt::sign_es512(self.signing.as_ref()?, claims))
     }
 
     /// Verifies a token's signature and validity at `now`, in Unix seconds; returns its claims.
     pub(super) fn check(&self, token: &str, now: u64) -> Option<Value> {
-        let (text, signature) = token.rsplit_once('.')?;
-        let (head, claims) = text.split_once('.')?;
-        let head: Value = serde_json::from_slice(&decode(head)?).ok()?;
-        if head["alg"] != ALGORITHM {
-            return None;
-        }
-        let signature = Signature::from_slice(&decode(signature)?).ok()?;
-        self.verifying.verify(text.as_bytes(), &signature).ok()?;
-        let claims: Value = serde_json::from_slice(&decode(claims)?).ok()?;
+        let claims = jwt::verify_es512(token, self.verifying.to_encoded_point(false).as_bytes())?;
         is_in_force(&claims, now).then_some(claims)
     }
 }
@@ -92,12 +71,4 @@ fn is_in_force(claims: &Value, now: u64) -> bool {
         time => time.as_f64().is_some_and(|time| good(now, time)),
     };
     holds("exp", |now, end| now < end) && holds("nbf", |now, start| now >= start)
-}
-
-fn encode(bytes: &[u8]) -> String {
-    URL_SAFE_NO_PAD.encode(bytes)
-}
-
-fn decode(text: &str) -> Option<Vec<u8>> {
-    URL_SAFE_NO_PAD.decode(text).ok()
 }

@@ -15,6 +15,7 @@ use rsa::{
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer, pem::PemObject as _,
 };
+use stdx::jwt::Signer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
@@ -23,7 +24,7 @@ const MAX_PRIME_BITS_DIFFERENCE: usize = 8;
 
 pub(super) struct Keys {
     /// `None` if this member has only the public key.
-    pub(super) signing: Option<EncodingKey>,
+    pub(super) signing: Option<Signer>,
     pub(super) verifying: DecodingKey,
 }
 
@@ -40,7 +41,7 @@ pub(super) fn load(
         let secret = private.ok_or_else(missing)?;
         let (signing, verifying) =
             (EncodingKey::from_secret(secret), DecodingKey::from_secret(secret));
-        return Ok(Keys { signing: Some(signing), verifying });
+        return Ok(Keys { signing: Some(Signer::new(signing)), verifying });
     }
     let public = public.map(|pem| public_key(pem).ok_or("invalid public key")).transpose()?;
     let Some(private) = private else {
@@ -52,7 +53,7 @@ pub(super) fn load(
     if public.is_some_and(|public| public != own) {
         return Err("public and private keys don't match".to_owned());
     }
-    Ok(Keys { signing: Some(signing), verifying: verifying(algorithm, &own) })
+    Ok(Keys { signing: Some(Signer::new(signing)), verifying: verifying(algorithm, &own) })
 }
 
 fn verifying(algorithm: Algorithm, public: &[u8]) -> DecodingKey {

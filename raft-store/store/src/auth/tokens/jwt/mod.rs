@@ -53,7 +53,7 @@ impl Jwt {
         };
         let (public, private) = (read("pub-key")?, read("priv-key")?);
         let name = option("sign-method").unwrap_or_default();
-        let method = if name == es512::ALGORITHM {
+        let method = if name == stdx::jwt::ES512 {
             let keys = es512::load(private.as_deref(), public.as_deref())?;
             Method::Es512(Box::new(keys))
         } else {
@@ -90,7 +90,7 @@ impl Jwt {
         match &self.method {
             Method::Known(algorithm, keys) => {
                 let key = keys.signing.as_ref().ok_or(AuthError::VerifyOnly)?;
-                let signed = jsonwebtoken::encode(&Header::new(*algorithm), &claims, key);
+                let signed = key.sign(&Header::new(*algorithm), &claims);
                 signed.map_err(|error| failed(error.to_string()))
             }
             Method::Es512(keys) => {

@@ -41,6 +41,21 @@ fn verifies_only(jwt: &Jwt) {
     assert_eq!(jwt.sign("ann", 1), Err(AuthError::VerifyOnly.into()));
 }
 
+fn signs_with_ring(jwt: &Jwt) -> bool {
+    let Method::Known(_, keys) = &jwt.method else { return false };
+    matches!(keys.signing, Some(stdx::jwt::Signer::Ring(_)))
+}
+
+#[test]
+fn an_rsa_key_that_ring_rejects_still_signs() {
+    let files = Files::new();
+    let key = rsa::RsaPrivateKey::new(&mut OsRng, 1024).unwrap();
+    let key = files.write("key.pem", key.to_pkcs1_pem(LineEnding::LF).unwrap());
+    let signer = jwt("RS256", &key, "").unwrap();
+    assert!(!signs_with_ring(&signer));
+    agree(&signer, &signer);
+}
+
 #[test]
 fn rsa_keys_sign_and_verify() {
     let files = Files::new();
@@ -52,6 +67,7 @@ fn rsa_keys_sign_and_verify() {
     for method in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
         let (signer, checker) = (jwt(method, &pkcs1, &public), jwt(method, "", &public));
         let (signer, checker) = (signer.unwrap(), checker.unwrap());
+        assert!(signs_with_ring(&signer));
         agree(&signer, &checker);
         agree(&jwt(method, &pkcs8, "").unwrap(), &signer);
         verifies_only(&checker);
