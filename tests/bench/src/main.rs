@@ -21,7 +21,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 12] = [
+const BENCHES: [(&str, &str); 13] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -38,6 +38,7 @@ const BENCHES: [(&str, &str); 12] = [
         "three masters with 5,000 nodes and 150,000 Pods: heartbeats, a rollout, a lost zone",
     ),
     ("store", "the store compared with etcd, loaded by etcd's benchmark"),
+    ("open-loop", "the store compared with etcd, with clients that don't wait for each other"),
     ("floor", "the store and a mock without Raft and state, both compared with etcd"),
     ("followers", "linearizable reads at the leader alone and with followers, compared with etcd"),
 ];
@@ -74,6 +75,7 @@ async fn main() -> Result<()> {
             "scale" => scale::run().await?,
             "images" => images::run().await?,
             "node-loss" => node_loss::run().await?,
+            "open-loop" => store::open_loop::run().await?,
             "floor" => store::run_floor().await?,
             "followers" => store::followers::run().await?,
             _ => store::run().await?,

@@ -7,11 +7,13 @@
 
 pub(crate) mod followers;
 pub(crate) mod group;
+pub(crate) mod open_loop;
 mod stream;
 pub(crate) mod training;
 
 use anyhow::{Context, Result, bail};
 use nix::sys::resource::{UsageWho, getrusage};
+use requirements::oracles;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::num::NonZero;
@@ -170,13 +172,6 @@ pub(crate) async fn run_floor() -> Result<()> {
         table(&runs, &loads, name);
     }
     Ok(())
-}
-
-/// Directory of the programs that `tests/oracles/build.sh` builds.
-fn oracles() -> PathBuf {
-    let home = std::env::var_os("HOME").map(PathBuf::from).unwrap_or_default();
-    let oracles = std::env::var_os("ORACLES").map(PathBuf::from);
-    oracles.unwrap_or_else(|| home.join(".cache/trireme-oracles")).join("bin")
 }
 
 /// Path of a program of etcd or Kubernetes.
