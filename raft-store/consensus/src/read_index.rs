@@ -88,7 +88,6 @@ impl ReadIndexes {
             while let Ok(waiter) = waiting.try_recv() {
                 group.push(waiter);
             }
-            stdx::runtime::report_waiting(group.len());
             let index = match self.run_round().await {
                 Ok(index) => Some(index),
                 // Dropping the waiters reports it.

@@ -77,7 +77,6 @@ impl Pending {
             return Err(Error::TooManyRequests);
         }
         waiters.insert(id, waiter);
-        stdx::runtime::report_waiting(waiters.len());
         Ok((id, result))
     }
 }
