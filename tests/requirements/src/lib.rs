@@ -19,9 +19,23 @@ macro_rules! require {
         #[allow(unused_imports, reason = "a requirement may be a constant")]
         use $crate::Requirement::{Condition, Containers, Oracle, Program, Root};
         if !$crate::are_met(&[$($requirement),+]) {
-            return;
+            return $crate::Outcome::SKIPPED;
         }
     }};
+}
+
+/// Return type of a test.
+pub trait Outcome {
+    /// Value that a skipped test returns.
+    const SKIPPED: Self;
+}
+
+impl Outcome for () {
+    const SKIPPED: Self = ();
+}
+
+impl<E> Outcome for Result<(), E> {
+    const SKIPPED: Self = Ok(());
 }
 
 /// Property of the machine without which a test can't run.
