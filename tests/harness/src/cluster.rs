@@ -11,13 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tokio::sync::{Mutex, MutexGuard};
 
-use crate::Kubectl;
-use crate::POLL_INTERVAL;
+use crate::exit_guard::ExitGuard;
+use crate::{Kubectl, Load, POLL_INTERVAL, Slot};
 
-/// Held by the running cluster: tests run in parallel, but a machine has processors for one cluster at a time.
-static RUNNING: Mutex<()> = Mutex::const_new(());
 /// Time for `trireme dev` to stop after `SIGTERM`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -45,6 +42,13 @@ impl Options {
     pub fn simulated(nodes: usize) -> Self {
         Self { nodes, runtime: "simulated", ..Self::default() }
     }
+
+    /// Selects the timeouts of Kubernetes, for tests that lose no node: with those of `trireme dev`, a node that a busy
+    /// machine delays by 2.5 s counts as lost.
+    pub fn with_upstream_profile(mut self) -> Self {
+        self.flags.push("--profile=upstream".into());
+        self
+    }
 }
 
 /// A running cluster. Dropping it stops it, too; [`stop`](Self::stop) also checks that it stops cleanly.
@@ -55,7 +59,8 @@ pub struct Cluster {
     dev: Option<Child>,
     /// Line in which `dev` reports its start time: `ready in 1.2 s (API 0.8 s): …`.
     pub ready_line: String,
-    _running: MutexGuard<'static, ()>,
+    exit_guard: Option<ExitGuard>,
+    slot: Option<Slot>,
 }
 
 /// Path of the binary under test: `$TRIREME`, or the one in the target directory of the running test.
@@ -71,14 +76,21 @@ pub fn binary() -> PathBuf {
 }
 
 impl Cluster {
-    /// Starts a cluster in a new directory and waits until it is ready. Waits first for this process's running cluster
-    /// to stop, so a test must not hold two of them.
+    /// Starts a cluster in a new directory and waits until it is ready.
     pub async fn start(options: Options) -> Result<Self> {
-        let running = RUNNING.lock().await;
         let dir = TempDir::with_prefix("trireme-suite-")?;
         let ready_line = String::new();
-        let mut cluster = Self { dir, options, dev: None, ready_line, _running: running };
+        let mut cluster =
+            Self { dir, options, dev: None, ready_line, exit_guard: None, slot: None };
         cluster.boot().await?;
+        Ok(cluster)
+    }
+
+    /// Starts a test's own cluster, in an [isolated](Slot::isolated) slot.
+    pub async fn isolated(options: Options) -> Result<Self> {
+        let slot = Slot::isolated(Load::Light).await?;
+        let mut cluster = Self::start(options).await?;
+        cluster.slot = Some(slot);
         Ok(cluster)
     }
 
@@ -107,7 +119,7 @@ impl Cluster {
             String::from_utf8_lossy(&bytes).into_owned()
         });
         let mut stdout = BufReader::new(child.stdout.take().context("stdout is piped")?);
-        self.dev = Some(child);
+        self.exit_guard = Some(ExitGuard::start(self.dev.insert(child), self.dir.path())?);
         let first_line = tokio::task::spawn_blocking(move || {
             let mut line = String::new();
             stdout.read_line(&mut line).map(|_| line)
@@ -153,9 +165,12 @@ impl Cluster {
         Ok(format!("https://{ip}:{}", host["port"]))
     }
 
-    /// Address of this machine on the cluster's bridge.
+    /// Address of this machine on the cluster's bridge; without root, loopback.
     pub fn gateway(&self) -> Result<std::net::IpAddr> {
         let note: Value = serde_json::from_slice(&std::fs::read(self.dir().join("cluster.json"))?)?;
+        if note["namespaces"] == false {
+            return Ok(std::net::Ipv4Addr::LOCALHOST.into());
+        }
         let subnet = note["subnet"].as_u64().context("no subnet")?;
         Ok(format!("10.199.{subnet}.1").parse()?)
     }
@@ -239,6 +254,7 @@ impl Cluster {
         let exited = tokio::time::timeout(STOP_TIMEOUT, exited).await;
         let status = exited.with_context(|| format!("dev still runs after {STOP_TIMEOUT:?}"))??;
         self.dev = None;
+        self.exit_guard = None;
         if !status.success() {
             bail!("dev failed to stop cleanly: {status}");
         }

@@ -4,6 +4,7 @@
 //! APIs, as users do.
 
 mod cluster;
+mod exit_guard;
 pub mod faults;
 pub mod history;
 mod kubectl;
@@ -14,8 +15,8 @@ mod memory;
 pub mod nemeses;
 pub mod registers;
 pub mod registry;
-mod shared_cluster;
 pub mod site;
+mod slot;
 pub mod store;
 pub mod workload;
 
@@ -23,7 +24,7 @@ pub use cluster::{Cluster, Options, binary};
 pub use kubectl::{Kubectl, Output};
 pub use load::{Writer, Writes};
 pub use memory::{MemoryLimit, anonymous, resident};
-pub use shared_cluster::{ClusterRef, SharedCluster};
+pub use slot::{Load, Slot};
 pub use stdx::wait::{POLL_INTERVAL, WAIT_TIMEOUT, until, until_some};
 
 /// Path of a file of the repository, such as `examples/web.yaml`.

@@ -3,8 +3,17 @@
 use anyhow::{Context, Result, ensure};
 use harness::binary;
 use harness::site::{Machine, Site};
+use requirements::Requirement::{self, Condition, Program};
 use serde_json::Value;
 use std::time::Instant;
+
+use crate::namespace::DEMO_IMAGE;
+use crate::wait::until;
+
+/// Requirement of a site, beside containers.
+pub const MACHINES: Requirement = Condition("ip, nsenter, unshare, strip and kubectl", || {
+    ["ip", "nsenter", "unshare", "strip", "kubectl"].into_iter().all(|name| Program(name).is_met())
+});
 
 /// Lowers the eviction threshold of a node. By default a node accepts no Pods if less than 10 % of the disk, which is
 /// this host's, is free.
@@ -76,4 +85,28 @@ pub async fn kubectl(master: &Machine, args: &str) -> Result<String> {
 /// Reads an object, or a list, with `kubectl get ARGS -o json`.
 pub async fn object(master: &Machine, args: &str) -> Result<Value> {
     Ok(serde_json::from_str(&kubectl(master, &format!("get {args} -o json")).await?)?)
+}
+
+/// Runs the Pod `web` on a machine. When it gets SIGTERM, it creates `/tmp/terminated` there.
+pub async fn run_pod(master: &Machine, node: &Machine) -> Result<()> {
+    let busybox = master.root().join("usr/bin/busybox");
+    ensure!(busybox.exists(), "busybox-static is missing");
+    runtime::image::build_busybox(&busybox, &node.dir.join("tmp/demo.tar"))?;
+    node.run("trireme image import /tmp/demo.tar").await?;
+    let script = r#"trap "touch /host/terminated; exit" TERM; echo hello; sleep 10000 & wait"#;
+    let container = serde_json::json!({"name": "web", "image": DEMO_IMAGE, "imagePullPolicy": "Never",
+        "command": ["sh", "-c", script], "volumeMounts": [{"name": "tmp", "mountPath": "/host"}]});
+    let pod = serde_json::json!({"apiVersion": "v1", "spec": {"nodeName": node.name, "containers": [container],
+        "tolerations": [{"operator": "Exists"}], "volumes": [{"name": "tmp", "hostPath": {"path": "/tmp"}}]}});
+    kubectl(master, &format!("run web --image={DEMO_IMAGE} --overrides='{pod}'")).await?;
+    kubectl(master, "wait pod web --for=condition=Ready --timeout=60s").await.map(drop)
+}
+
+/// Waits until `trireme status` reports this number of working masters.
+pub async fn until_healthy(master: &Machine, masters: usize) {
+    let summary = format!("healthy: {masters} of {masters} masters");
+    until(&summary, || async {
+        master.run("trireme status").await.is_ok_and(|text| text.starts_with(&summary))
+    })
+    .await;
 }

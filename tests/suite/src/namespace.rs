@@ -2,10 +2,12 @@
 
 use anyhow::{Context, Result};
 use client::Client;
-use harness::{Cluster, Kubectl, POLL_INTERVAL, WAIT_TIMEOUT, until_some};
+use harness::{Cluster, Kubectl, WAIT_TIMEOUT};
 use http::Method;
 use serde_json::{Value, json};
 use std::time::Instant;
+
+use crate::wait::{pause, until_some};
 
 /// Image that every node of a test cluster has.
 pub const DEMO_IMAGE: &str = "trireme.local/demo:1";
@@ -82,20 +84,20 @@ impl Namespace {
 
     /// Waits until a Pod meets a condition and returns it; panics with the Pod's last status.
     pub async fn until(&self, pod: &str, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let end = Instant::now() + WAIT_TIMEOUT;
+        let started = Instant::now();
         loop {
             let found = self.get_pod(pod).await.unwrap_or_default();
             if condition(&found) {
                 return found;
             }
             let namespace = &self.name;
-            let in_time = Instant::now() < end;
+            let in_time = started.elapsed() < WAIT_TIMEOUT;
             assert!(
                 in_time,
                 "timed out waiting until {namespace}/{pod} {name}: {}",
                 found["status"]
             );
-            tokio::time::sleep(POLL_INTERVAL).await;
+            pause(started).await;
         }
     }
 

@@ -2,12 +2,13 @@
 
 use anyhow::{Context, Result};
 use client::ListOptions;
-use harness::{POLL_INTERVAL, WAIT_TIMEOUT, repository_file};
+use harness::{WAIT_TIMEOUT, repository_file};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use std::collections::BTreeSet;
 use std::time::Instant;
 
 use crate::namespace::Namespace;
+use crate::wait::pause;
 
 /// Label selector of all the application's objects.
 pub const SELECTOR: &str = "app=web";
@@ -27,20 +28,20 @@ pub async fn apply(namespace: &Namespace) -> Result<()> {
 
 /// Waits until the application has exactly `count` Pods and all are ready; panics with the conditions that they lack.
 pub async fn until_ready(namespace: &Namespace, count: usize) {
-    let end = Instant::now() + WAIT_TIMEOUT;
+    let started = Instant::now();
     loop {
         let found = pods(namespace).await;
         let pods = found.as_deref().unwrap_or_default();
         if found.is_ok() && pods.len() == count && pods.iter().all(is_ready) {
             return;
         }
-        if Instant::now() >= end {
+        if started.elapsed() >= WAIT_TIMEOUT {
             let pods: Vec<String> = pods.iter().map(describe).collect();
             let (pods, error) = (pods.join("\n"), found.err());
             let nodes = describe_nodes(namespace).await;
             panic!("timed out waiting for {count} ready pods: {pods} {error:?}\n{nodes}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause(started).await;
     }
 }
 

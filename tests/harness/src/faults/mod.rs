@@ -7,12 +7,17 @@ pub mod network;
 pub mod process;
 
 use anyhow::{Context, Result, bail};
+use requirements::Requirement;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::Command;
 
 /// Prefix of all resource names; a process ID follows.
 pub const PREFIX: &str = "trireme-faults-";
+
+/// Requirement of disks and block volumes.
+pub const LOOP_DEVICES: Requirement =
+    Requirement::Condition("loop devices", || Path::new("/dev/loop-control").exists());
 
 /// Command without stdin.
 pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
@@ -41,37 +46,6 @@ fn wait_gone(program: &str, arguments: &[&str]) {
 /// Whether a process exists.
 fn is_alive(process: &str) -> bool {
     Path::new("/proc").join(process).exists()
-}
-
-/// Requirement of a fault on the machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
-    /// Root privileges.
-    Root,
-    /// Program on the path.
-    Program(&'static str),
-    /// Loop devices.
-    Loop,
-}
-
-impl Need {
-    /// Reason for which the requirement isn't met; `None` if it is.
-    pub fn missing(self) -> Option<String> {
-        let there = match self {
-            Self::Root => nix::unistd::geteuid().is_root(),
-            Self::Loop => Path::new("/dev/loop-control").exists(),
-            Self::Program(name) => {
-                let path = std::env::var_os("PATH").unwrap_or_default();
-                let places = ["/usr/sbin", "/sbin"].map(Into::into);
-                std::env::split_paths(&path).chain(places).any(|dir| dir.join(name).is_file())
-            }
-        };
-        (!there).then(|| match self {
-            Self::Root => "this is not root".to_owned(),
-            Self::Loop => "there are no loop devices".to_owned(),
-            Self::Program(name) => format!("there is no {name}"),
-        })
-    }
 }
 
 /// Removes mounts, network namespaces and directories of killed test processes.

@@ -107,6 +107,7 @@ mod tests {
 
     #[tokio::test]
     async fn slow_clock_never_goes_back() -> Result<()> {
+        requirements::require!(Program("cc"));
         if std::env::var_os(CHILD).is_some() {
             let began = Instant::now();
             let mut last = began;

@@ -3,16 +3,16 @@
 
 use anyhow::Result;
 use rand::RngExt as _;
+use requirements::Requirement::Program;
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
 use crate::store::{Isolation, MEMBERS};
 use crate::workload::Tolerance;
 
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "clock",
     description: "wall clocks jump by hours, monotonic clocks run up to 10 % fast or slow",
-    needs: &[Need::Program("cc")],
+    needs: &[Program("cc")],
     isolation: Isolation { hosts: false, disks: false, process_faults: true },
     tolerance: Tolerance { lease_percent: 90 },
     turn: |stage| Box::pin(turn(stage)),

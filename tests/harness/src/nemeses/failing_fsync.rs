@@ -3,16 +3,16 @@
 //! nothing.
 
 use anyhow::{Result, ensure};
+use requirements::Requirement::Program;
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
 use crate::store::Isolation;
 use crate::workload::Tolerance;
 
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "failing-fsync",
     description: "one fsync of the leader or another member fails with EIO, later ones succeed",
-    needs: &[Need::Program("cc")],
+    needs: &[Program("cc")],
     isolation: Isolation { hosts: false, disks: false, process_faults: true },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),

@@ -7,11 +7,12 @@
 use anyhow::{Result, ensure};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{AlarmType, PutRequest, RangeRequest};
+use requirements::Requirement::{Program, Root};
 use tokio::time::timeout;
 use tonic::Code;
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
+use crate::faults::LOOP_DEVICES;
 use crate::store::{Isolation, MEMBERS};
 use crate::until;
 use crate::workload::{REQUEST_TIMEOUT, Tolerance};
@@ -19,7 +20,7 @@ use crate::workload::{REQUEST_TIMEOUT, Tolerance};
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "full-disk",
     description: "disks of one member or all are filled while they run, or already full at start",
-    needs: &[Need::Root, Need::Loop, Need::Program("mkfs.ext4")],
+    needs: &[Root, LOOP_DEVICES, Program("mkfs.ext4")],
     isolation: Isolation { hosts: false, disks: true, process_faults: false },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),

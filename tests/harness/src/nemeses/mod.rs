@@ -17,14 +17,14 @@ use anyhow::{Result, ensure};
 use futures::future::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use requirements::Requirement;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-use crate::faults::Need;
 use crate::store::{Isolation, MEMBERS, Members};
-use crate::until_some;
 use crate::workload::{Report, Tolerance, Workload};
+use crate::{Load, Slot, until_some};
 
 /// Factor by which a run may exceed its time until all required faults have occurred.
 const LIMIT: u32 = 20;
@@ -39,7 +39,7 @@ pub struct Nemesis {
     /// Description for the log.
     pub description: &'static str,
     /// Requirements on the machine.
-    pub needs: &'static [Need],
+    pub needs: &'static [Requirement],
     /// Isolation that the faults need.
     isolation: Isolation,
     /// Tolerance for skewed clocks.
@@ -112,6 +112,8 @@ pub struct Outcome {
 
 /// Runs a nemesis for `time`, and on until every required fault has occurred.
 pub async fn run(nemesis: &Nemesis, seed: u64, time: Duration) -> Result<Outcome> {
+    // The clients take all processor time that they get, and members are named after this process.
+    let _slot = Slot::take(Load::Exclusive).await?;
     let mut members = Members::with(nemesis.isolation).await?;
     let workload = Workload::start(&members, seed);
     let done = turns(nemesis, &mut members, &workload, seed, time).await;

@@ -1,16 +1,16 @@
 //! Network partitions between members; clients reach all of them.
 
 use anyhow::Result;
+use requirements::Requirement::{Program, Root};
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
 use crate::store::{Isolation, MEMBERS};
 use crate::workload::Tolerance;
 
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "partition",
     description: "two-way, one-way and partial partitions between members",
-    needs: &[Need::Root, Need::Program("ip"), Need::Program("nft"), Need::Program("nsenter")],
+    needs: &[Root, Program("ip"), Program("nft"), Program("nsenter")],
     isolation: Isolation { hosts: true, disks: false, process_faults: false },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),

@@ -2,16 +2,17 @@
 //! no more writes after the loss, not even the file system's journal.
 
 use anyhow::Result;
+use requirements::Requirement::{Program, Root};
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
+use crate::faults::LOOP_DEVICES;
 use crate::store::{Isolation, MEMBERS};
 use crate::workload::Tolerance;
 
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "power",
     description: "power loss of one member or of all: unsynced data is lost",
-    needs: &[Need::Root, Need::Loop, Need::Program("mkfs.ext4"), Need::Program("perl")],
+    needs: &[Root, LOOP_DEVICES, Program("mkfs.ext4"), Program("perl")],
     isolation: Isolation { hosts: false, disks: true, process_faults: false },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),

@@ -2,17 +2,17 @@
 
 use anyhow::Result;
 use rand::RngExt as _;
+use requirements::Requirement::Program;
 use std::time::Duration;
 
 use super::{Nemesis, Stage};
-use crate::faults::Need;
 use crate::store::{Isolation, MEMBERS};
 use crate::workload::Tolerance;
 
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "slow-fsync",
     description: "each fsync of the leader, another member or all takes 30 to 400 ms longer",
-    needs: &[Need::Program("cc")],
+    needs: &[Program("cc")],
     isolation: Isolation { hosts: false, disks: false, process_faults: true },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),

@@ -15,8 +15,11 @@ dir=$1; shift
 mkdir -p "$dir"/{debs/partial,rootfs/usr/{bin,sbin,lib,lib64},rootfs/tmp}
 for link in bin sbin lib lib64; do ln -s "usr/$link" "$dir/rootfs/$link"; done
 : >"$dir/status"
-apt-get update -qq >&2
-apt-get install -y -qq --no-install-recommends --download-only \
+# Lists of its own: those of this machine are locked while another test updates them.
+mkdir -p "$dir/lists/partial"
+apt=(apt-get -qq -o Dir::State::lists="$dir/lists" -o Dir::Cache="$dir")
+"${apt[@]}" update >&2
+"${apt[@]}" install -y --no-install-recommends --download-only \
   -o Dir::State::status="$dir/status" -o Dir::Cache::archives="$dir/debs" coreutils dash "$@" >&2
 for deb in "$dir"/debs/*.deb; do
   dpkg-deb --fsys-tarfile "$deb" | tar -x --keep-directory-symlink -C "$dir/rootfs"
@@ -31,14 +34,14 @@ ln -sf dash usr/bin/sh
 tar -c --owner=0 --group=0 .
 "#;
 
-/// Image with a shell, the usual commands and these packages.
-pub async fn debian(dir: &Path, packages: &[&str]) -> Result<Image> {
+/// Image with a shell, the usual commands and these packages. Its default command is a shell script.
+pub async fn debian(dir: &Path, packages: &[&str], script: &str) -> Result<Image> {
     let mut command = Command::new("bash");
     let output = command.args(["-c", SCRIPT, "debian"]).arg(dir).args(packages).output().await?;
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "packages {packages:?}: {error}");
     std::fs::remove_dir_all(dir).context("removing the files of the image")?;
     let path = "/usr/lib/postgresql/15/bin:/usr/sbin:/usr/bin";
-    let config = json!({"Env": [format!("PATH={path}"), "LC_ALL=C.UTF-8"], "Cmd": ["/bin/sh"]});
+    let config = json!({"Env": [format!("PATH={path}"), "LC_ALL=C.UTF-8"], "Cmd": ["/bin/sh", "-ec", script]});
     Image::new(&config, &[(output.stdout, Packing::Gzip)])
 }

@@ -10,6 +10,14 @@ mkdir -p "$root"/{usr,var,etc,proc,sys,dev,run,tmp,root,opt,mnt,srv,old}
 for link in bin sbin lib lib64; do ln -s "usr/$link" "$root/$link"; done
 mount -t overlay -o "lowerdir=/usr,upperdir=$dir/usr,workdir=$dir/usr.work" usr "$root/usr"
 mount -t overlay -o "lowerdir=/var,upperdir=$dir/var,workdir=$dir/var.work" var "$root/var"
+# The PATH of this machine may have directories that the new one lacks.
+for program in kubectl docker-registry busybox runc; do
+  found=$(command -v "$program") || continue
+  case $(realpath "$found") in /usr/bin/"$program" | /usr/sbin/"$program") continue ;; esac
+  rm -f "$root/usr/bin/$program"
+  touch "$root/usr/bin/$program"
+  mount --bind -o ro "$found" "$root/usr/bin/$program"
+done
 cp -a /etc/. "$root/etc/"
 echo "$name" >"$root/etc/hostname"
 printf '127.0.0.1 localhost %s\n' "$name" >"$root/etc/hosts"

@@ -8,9 +8,10 @@ use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::process::{Child, Command};
 
-use crate::until_some;
+use crate::{Load, Slot, until_some};
 
 /// Script that runs as process 1 of a machine.
 const SCRIPT: &str = include_str!("machine.sh");
@@ -18,8 +19,9 @@ const SCRIPT: &str = include_str!("machine.sh");
 /// Network and files of the machines; dropping it removes them.
 pub struct Site {
     dir: PathBuf,
-    /// Process ID in the names of this site's network namespaces.
-    id: u32,
+    /// Process ID and serial number, in the names of this site's network namespaces and cgroups.
+    id: String,
+    _slot: Slot,
 }
 
 /// A running machine.
@@ -44,13 +46,15 @@ async fn host(line: &str) -> Result<String> {
 }
 
 impl Site {
-    /// Creates the network: the router is a namespace with a bridge for each segment.
+    /// Waits for a [`Slot`] and creates the network: the router is a namespace with a bridge for each segment.
     pub async fn new() -> Result<Self> {
-        let id = std::process::id();
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let _slot = Slot::take(Load::Heavy).await?;
+        let id = format!("{}-{}", std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
         // Not removed by `tempfile`, which would descend into mounted file systems.
         let dir = tempfile::TempDir::with_prefix("trireme-suite-site-")?.keep();
         std::fs::write(dir.join("machine.sh"), SCRIPT)?;
-        let site = Self { dir, id };
+        let site = Self { dir, id, _slot };
         let router = site.netns("router");
         host(&format!("ip netns add {router}; ip -n {router} link set lo up")).await?;
         for segment in [1, 2] {

@@ -1,0 +1,4 @@
+//! Subjects that have only slow tests.
+
+mod machine_maintenance;
+mod machines;
