@@ -14,7 +14,7 @@ use crate::apiserver::flags::ApiFlags;
 use crate::apiserver::other_flags::OtherFlags;
 use crate::controllers::Configuration;
 use crate::elected_flags::ElectedFlags;
-use crate::store::StoreFlags;
+use crate::store::{StoreFlags, serve_store};
 
 /// Default data directory.
 const DATA_DIR: &str = "/var/lib/trireme";
@@ -210,22 +210,6 @@ fn store_config(flags: &StoreFlags, compaction_interval: Duration) -> Result<sto
         config.auto_compaction = store::AutoCompaction::Periodic(compaction_interval);
     }
     Ok(config)
-}
-
-/// Serves etcd clients in the background. Returns once it listens; stops the store if a port is unavailable.
-pub(crate) async fn serve_store(
-    clients: store::Serving,
-    handle: &store::Handle,
-    shutdown: &Shutdown,
-) -> anyhow::Result<JoinHandle<()>> {
-    match store::bind(clients, handle.clone(), shutdown.clone()).await {
-        Ok(serving) => Ok(stdx::task::spawn("store-clients", serving)),
-        Err(error) => {
-            shutdown.trigger();
-            let _ = handle.closed().await;
-            Err(error).context("listening for etcd clients")
-        }
-    }
 }
 
 #[cfg(test)]

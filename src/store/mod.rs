@@ -16,6 +16,7 @@ use anyhow::{Context, Result};
 use std::time::Duration;
 use stdx::Shutdown;
 use stdx::telemetry::Format;
+use tokio::task::JoinHandle;
 
 pub(crate) use command_line::prepare;
 pub(crate) use flags::StoreFlags;
@@ -65,7 +66,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let urls = config.client_urls.join(",");
     let clients = store::Serving::from(&config);
     let handle = store::start(config, shutdown.clone()).await?;
-    let serving = crate::server::serve_store(clients, &handle, &shutdown).await?;
+    let serving = serve_store(clients, &handle, &shutdown).await?;
     let requested = handle.clone();
     stdx::task::spawn("store-ready", async move {
         let mut failures = stdx::FailureLog::new("first read of the store");
@@ -98,4 +99,20 @@ pub(crate) fn version() -> String {
         store::VERSION,
         env!("CARGO_PKG_VERSION"),
     )
+}
+
+/// Serves etcd clients in the background. Returns once it listens; stops the store if a port is unavailable.
+pub(crate) async fn serve_store(
+    clients: store::Serving,
+    handle: &store::Handle,
+    shutdown: &Shutdown,
+) -> anyhow::Result<JoinHandle<()>> {
+    match store::bind(clients, handle.clone(), shutdown.clone()).await {
+        Ok(serving) => Ok(stdx::task::spawn("store-clients", serving)),
+        Err(error) => {
+            shutdown.trigger();
+            let _ = handle.closed().await;
+            Err(error).context("listening for etcd clients")
+        }
+    }
 }

@@ -4,6 +4,7 @@
 //! calling thread, and threads of the Tokio runtime must stay in their namespace.
 
 use crate::Error;
+use crate::link::{self, Netlink};
 use nix::{
     mount::{MntFlags, MsFlags, mount, umount2},
     sched::{CloneFlags, setns, unshare},
@@ -38,7 +39,7 @@ pub async fn create(path: &Path) -> Result<(), Error> {
         let _ = fs::remove_file(path);
         return Err(error);
     }
-    crate::pod::set_up_loopback(path).await
+    set_up_loopback(path).await
 }
 
 /// Whether a namespace is mounted at `path`. A crash may leave an empty file there.
@@ -90,4 +91,16 @@ async fn run_on_thread<T: Send + 'static>(
         })
         .map_err(|_| Error::Thread)?;
     result.await.map_err(|_| Error::Thread)?
+}
+
+/// Brings up the loopback interface of a new namespace.
+async fn set_up_loopback(path: &Path) -> Result<(), Error> {
+    enter(path, || {
+        link::block_on(async {
+            let netlink = Netlink::open()?;
+            let index = netlink.index("lo").await?;
+            netlink.set_up(index).await
+        })
+    })
+    .await?
 }

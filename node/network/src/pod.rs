@@ -96,18 +96,6 @@ pub(crate) async fn disconnect(lease: &Lease) -> Result<(), Error> {
     Netlink::open()?.remove(&lease.interface).await
 }
 
-/// Brings up the loopback interface of a new namespace.
-pub(crate) async fn set_up_loopback(path: &Path) -> Result<(), Error> {
-    netns::enter(path, || {
-        link::block_on(async {
-            let netlink = Netlink::open()?;
-            let index = netlink.index("lo").await?;
-            netlink.set_up(index).await
-        })
-    })
-    .await?
-}
-
 /// Creates the veth pair, with the other end in the pod's namespace.
 async fn create_veth(
     netlink: &Netlink,

@@ -323,10 +323,8 @@ impl VolumeMount<'_> {
         let context = self.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
         let policy = context.and_then(|context| context.fs_group_change_policy.as_deref());
         let only_on_mismatch = policy == Some("OnRootMismatch");
-        super::persistent_volume::spawn_blocking(move || {
-            ownership::set_fs_group(&target, group, only_on_mismatch)
-        })
-        .await
+        mount::spawn_blocking(move || ownership::set_fs_group(&target, group, only_on_mismatch))
+            .await
     }
 
     /// Binds the published volume into the Pod's directory.

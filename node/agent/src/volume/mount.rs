@@ -118,6 +118,13 @@ pub(crate) fn unmount_below(dir: &Path) -> Result<()> {
     mounts::unmount_below(dir).map_err(Error::io("unmount the volumes in", dir))
 }
 
+pub(super) async fn spawn_blocking(
+    work: impl FnOnce() -> Result<()> + Send + 'static,
+) -> Result<()> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Error::Pod("mounting a volume panicked".into()))?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

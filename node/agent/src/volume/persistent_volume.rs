@@ -57,7 +57,7 @@ pub(crate) async fn prepare(
         only_on_mismatch: policy == Some("OnRootMismatch"),
     };
     let claim = claim.to_owned();
-    spawn_blocking(move || mount.run(&found, &claim)).await
+    mount::spawn_blocking(move || mount.run(&found, &claim)).await
 }
 
 /// Mounts an `nfs` volume of a Pod's spec, unless it is mounted already.
@@ -66,14 +66,7 @@ pub(crate) async fn prepare_nfs(source: &NFSVolumeSource, at: PathBuf) -> Result
         return Ok(());
     }
     let source = source.clone();
-    spawn_blocking(move || mount_nfs(&source, &[], &at)).await
-}
-
-pub(super) async fn spawn_blocking(
-    work: impl FnOnce() -> Result<()> + Send + 'static,
-) -> Result<()> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Error::Pod("mounting a volume panicked".into()))?
+    mount::spawn_blocking(move || mount_nfs(&source, &[], &at)).await
 }
 
 impl VolumeMount {
