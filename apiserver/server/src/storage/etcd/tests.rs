@@ -258,22 +258,8 @@ async fn test_lost_responses(backend: Backend) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcd_implements_storage() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_storage(backend)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_three_member_store_implements_storage() {
     Box::pin(test_storage(Backend::store().await)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_of_two_servers_compacts_etcd() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_compaction(backend)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -282,34 +268,13 @@ async fn one_of_two_servers_compacts_a_three_member_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_api_server_leads_the_others_on_etcd() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_leadership(backend)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn one_api_server_leads_the_others_on_a_three_member_store() {
     Box::pin(test_leadership(Backend::store().await)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_on_etcd_resumes_on_another_endpoint() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_watch_failover(backend)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_on_a_three_member_store_resumes_on_another_endpoint() {
     Box::pin(test_watch_failover(Backend::store().await)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_outcome_of_a_write_to_etcd_is_found_after_a_lost_response() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_lost_responses(backend)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -369,4 +334,38 @@ async fn an_old_etcd_is_not_asked_for_progress() {
         write(&present, put("/registry/q/a", "a", 0)).await;
     });
     assert!(matches!(&first, Some(Batch::Events { events, .. }) if events.len() == 1), "{first:?}");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn etcd_implements_storage() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_storage(Backend::etcd().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_of_two_servers_compacts_etcd() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_compaction(Backend::etcd().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_api_server_leads_the_others_on_etcd() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_leadership(Backend::etcd().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_watch_on_etcd_resumes_on_another_endpoint() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_watch_failover(Backend::etcd().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_outcome_of_a_write_to_etcd_is_found_after_a_lost_response() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_lost_responses(Backend::etcd().await)).await;
+    }
 }

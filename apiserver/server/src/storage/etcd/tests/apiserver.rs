@@ -120,13 +120,16 @@ async fn an_expired_list_can_continue_at_the_latest_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_server_runs_on_etcd() {
-    if let Some(backend) = Backend::etcd().await {
-        Box::pin(test_services_and_lists(backend)).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_api_server_runs_on_a_three_member_store() {
     Box::pin(test_services_and_lists(Backend::store().await)).await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_api_server_runs_on_etcd() {
+        requirements::require!(Oracle("etcd"));
+        Box::pin(test_services_and_lists(Backend::etcd().await)).await;
+    }
 }

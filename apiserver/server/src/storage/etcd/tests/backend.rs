@@ -1,9 +1,6 @@
 //! Stores for tests: etcd or three `store` members, behind TCP proxies that simulate failures.
 
-#![allow(clippy::print_stdout, reason = "a test that was skipped says so")]
-
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use stdx::Shutdown;
@@ -41,13 +38,6 @@ impl Drop for Backend {
     }
 }
 
-/// Program of upstream; `None` if it is not installed.
-pub(super) fn oracle(name: &str) -> Option<PathBuf> {
-    let home = || Some(Path::new(&std::env::var_os("HOME")?).join(".cache/trireme-oracles/bin"));
-    let dir = std::env::var_os("TRIREME_ORACLES").map(PathBuf::from).or_else(home);
-    dir.map(|dir| dir.join(name)).filter(|program| program.exists())
-}
-
 /// Free port outside the range of ephemeral ports.
 pub(super) fn free() -> SocketAddr {
     loop {
@@ -66,16 +56,12 @@ impl Backend {
         Self { folder, process: None, members, addresses, shutdown: Shutdown::new() }
     }
 
-    /// Starts etcd; `None` if it is not installed.
-    pub(super) async fn etcd() -> Option<Self> {
-        let Some(bin) = oracle("etcd") else {
-            println!("SKIPPED: no etcd in TRIREME_ORACLES or ~/.cache/trireme-oracles/bin");
-            return None;
-        };
+    /// Starts etcd.
+    pub(super) async fn etcd() -> Self {
         let mut backend = Self::new();
         let address = free();
         let (client, peer) = (format!("http://{address}"), format!("http://{}", free()));
-        let process = Command::new(bin)
+        let process = Command::new(requirements::oracles().join("etcd"))
             .arg("--data-dir")
             .arg(backend.folder.path())
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
@@ -86,7 +72,7 @@ impl Backend {
             .spawn();
         backend.process = Some(process.expect("etcd starts"));
         backend.addresses = vec![address];
-        Some(backend)
+        backend
     }
 
     /// Starts three `store` members with client ports.

@@ -1,7 +1,5 @@
 //! An etcd that this server and kube-apiserver share, with encrypted objects.
 
-#![allow(clippy::print_stdout, reason = "a test that was skipped says so")]
-
 use base64::Engine;
 use bytes::Bytes;
 use http::Request;
@@ -14,7 +12,7 @@ use std::sync::Arc;
 use stdx::pki::Authority;
 use stdx::wait::until;
 
-use super::backend::{Backend, free, oracle};
+use super::backend::{Backend, free};
 use crate::storage::Storage;
 use crate::tests::https::{Listening, send, server_tls};
 
@@ -33,9 +31,9 @@ impl Drop for Upstream {
 }
 
 impl Upstream {
-    /// Starts kube-apiserver; `None` if it is not installed.
-    async fn start(etcd: SocketAddr, encryption: &Path, folder: &Path) -> Option<Self> {
-        let program = oracle("kube-apiserver")?;
+    /// Starts kube-apiserver.
+    async fn start(etcd: SocketAddr, encryption: &Path, folder: &Path) -> Self {
+        let program = requirements::oracles().join("kube-apiserver");
         std::fs::create_dir_all(folder).expect("a writable folder");
         let authority = Authority::create("kubernetes").expect("an authority");
         let tls = server_tls(&authority, folder);
@@ -67,7 +65,7 @@ impl Upstream {
                 && upstream.request("GET /readyz", None).await.0 == 200
         })
         .await;
-        Some(upstream)
+        upstream
     }
 
     async fn request(&self, what: &str, body: Option<Value>) -> (u16, Value) {
@@ -90,53 +88,55 @@ async fn read(response: http::Response<stdx::serve::Body>) -> (u16, Value) {
     (code, serde_json::from_slice(&bytes).unwrap_or_default())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn encrypted_objects_are_exchanged_with_kube_apiserver() {
-    let Some(backend) = Backend::etcd().await else { return };
-    let folder = tempfile::tempdir().expect("a directory");
-    let encryption = folder.path().join("encryption.json");
-    let secret = base64::engine::general_purpose::STANDARD.encode([7; 32]);
-    let provider = |name: &str| json!([{name: {"keys": [{"name": "k", "secret": secret}]}}]);
-    let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
-        "resources": [{"resources": ["secrets"], "providers": provider("aesgcm")},
-            {"resources": ["configmaps"], "providers": provider("secretbox")}]});
-    std::fs::write(&encryption, config.to_string()).expect("a file");
-    let place = folder.path().join("upstream");
-    let Some(upstream) = Upstream::start(backend.addresses[0], &encryption, &place).await else {
-        println!("SKIPPED: no kube-apiserver in TRIREME_ORACLES or ~/.cache/trireme-oracles/bin");
-        return;
-    };
-    let objects = |name: &str| {
-        let metadata = json!({"name": name, "labels": {"by": name}});
-        [
-            ("secrets", json!({"metadata": metadata, "data": {"k": "dg=="}, "type": "Opaque"})),
-            ("configmaps", json!({"metadata": metadata, "data": {"k": "v"}})),
-        ]
-    };
-    let folder_of = "/api/v1/namespaces/default";
-    for (plural, object) in objects("theirs") {
-        let (code, made) =
-            upstream.request(&format!("POST {folder_of}/{plural}"), Some(object)).await;
-        assert_eq!(code, 201, "{made}");
-    }
-    let storage = Arc::new(backend.direct().await);
-    let ours = Listening::start(storage.clone(), folder.path(), |server| {
-        server.encryption.file = Some(encryption.clone());
-    })
-    .await;
-    for (plural, object) in objects("ours") {
-        let create = request(&format!("POST {folder_of}/{plural}"), Some(object));
-        let (code, made) = read(ours.send(create).await).await;
-        assert_eq!(code, 201, "{made}");
-        let key = Bytes::from(format!("/registry/{plural}/default/ours"));
-        let stored = storage.get_latest(&key).await.expect("a store").item.expect("a value");
-        assert!(stored.value.starts_with(b"k8s:enc:"), "{plural}");
-        for name in ["ours", "theirs"] {
-            let get = format!("GET {folder_of}/{plural}/{name}");
-            let (code, by_us) = read(ours.send(request(&get, None)).await).await;
-            assert_eq!(code, 200, "{by_us}");
-            assert_eq!(upstream.request(&get, None).await, (200, by_us));
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn encrypted_objects_are_exchanged_with_kube_apiserver() {
+        requirements::require!(Oracle("etcd"), Oracle("kube-apiserver"));
+        let backend = Backend::etcd().await;
+        let folder = tempfile::tempdir().expect("a directory");
+        let encryption = folder.path().join("encryption.json");
+        let secret = base64::engine::general_purpose::STANDARD.encode([7; 32]);
+        let provider = |name: &str| json!([{name: {"keys": [{"name": "k", "secret": secret}]}}]);
+        let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+            "resources": [{"resources": ["secrets"], "providers": provider("aesgcm")},
+                {"resources": ["configmaps"], "providers": provider("secretbox")}]});
+        std::fs::write(&encryption, config.to_string()).expect("a file");
+        let place = folder.path().join("upstream");
+        let upstream = Upstream::start(backend.addresses[0], &encryption, &place).await;
+        let objects = |name: &str| {
+            let metadata = json!({"name": name, "labels": {"by": name}});
+            [
+                ("secrets", json!({"metadata": metadata, "data": {"k": "dg=="}, "type": "Opaque"})),
+                ("configmaps", json!({"metadata": metadata, "data": {"k": "v"}})),
+            ]
+        };
+        let folder_of = "/api/v1/namespaces/default";
+        for (plural, object) in objects("theirs") {
+            let (code, made) =
+                upstream.request(&format!("POST {folder_of}/{plural}"), Some(object)).await;
+            assert_eq!(code, 201, "{made}");
         }
+        let storage = Arc::new(backend.direct().await);
+        let ours = Listening::start(storage.clone(), folder.path(), |server| {
+            server.encryption.file = Some(encryption.clone());
+        })
+        .await;
+        for (plural, object) in objects("ours") {
+            let create = request(&format!("POST {folder_of}/{plural}"), Some(object));
+            let (code, made) = read(ours.send(create).await).await;
+            assert_eq!(code, 201, "{made}");
+            let key = Bytes::from(format!("/registry/{plural}/default/ours"));
+            let stored = storage.get_latest(&key).await.expect("a store").item.expect("a value");
+            assert!(stored.value.starts_with(b"k8s:enc:"), "{plural}");
+            for name in ["ours", "theirs"] {
+                let get = format!("GET {folder_of}/{plural}/{name}");
+                let (code, by_us) = read(ours.send(request(&get, None)).await).await;
+                assert_eq!(code, 200, "{by_us}");
+                assert_eq!(upstream.request(&get, None).await, (200, by_us));
+            }
+        }
+        ours.stop().await;
     }
-    ours.stop().await;
 }
