@@ -8,12 +8,35 @@
 mod authentication_trust;
 mod availability;
 pub(crate) mod documents;
-pub(crate) mod front_proxy;
+mod front_proxy;
 pub(crate) mod openapi;
 pub(crate) mod proxy;
 mod registry;
 
+use client::Client;
+use std::sync::Arc;
+use stdx::Shutdown;
+
 pub(crate) use self::registry::{Registry, Service};
+use crate::config::Config;
+use crate::storage::{follow, keys};
 
 /// API group of APIServices.
 pub(crate) const GROUP: &str = "apiregistration.k8s.io";
+
+/// Follows the APIServices, checks their servers and renews the front-proxy certificate until shutdown.
+pub(crate) fn start(
+    registry: &Arc<Registry>,
+    config: Arc<Config>,
+    loopback: Client,
+    shutdown: &Shutdown,
+) {
+    let prefix = keys::prefix(&keys::folder(GROUP, "apiservices"), None);
+    let (storage, backends) = (registry.storage.clone(), registry.backends.clone());
+    let following = follow::follow(storage.clone(), prefix, registry.clone(), shutdown.clone());
+    stdx::task::spawn("api-services", following);
+    let renewing = front_proxy::run(config, storage, backends, loopback, shutdown.clone());
+    stdx::task::spawn("front-proxy", renewing);
+    let checking = availability::run(registry.clone(), shutdown.clone());
+    stdx::task::spawn("api-service-availability", checking);
+}

@@ -18,7 +18,7 @@ use crate::fields;
 use crate::kinds::core::service::first_address;
 use crate::managers;
 use crate::request_info::Subresource;
-use crate::server::Server;
+use crate::state::ServerState;
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Compare, Error, Event, Item, Outcome, Txn, keys};
 use crate::strategy::Generation;
@@ -87,7 +87,7 @@ impl Follower for Feed {
 }
 
 /// Registers this replica and updates the Service's endpoints until shutdown.
-pub(crate) async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<ServerState>) {
     let registered = Arc::<Registered>::default();
     let feed = Feed(registered.clone());
     let storage = server.storage.clone();
@@ -120,7 +120,7 @@ pub(crate) async fn run(server: Arc<Server>) {
 }
 
 /// Keeps this replica registered; revokes its lease at shutdown.
-async fn keep_registered(server: Arc<Server>) {
+async fn keep_registered(server: Arc<ServerState>) {
     let shutdown = server.withdrawn.clone();
     let lease = Mutex::new(None);
     let mut failures = stdx::FailureLog::new("registration of this API server");
@@ -141,7 +141,7 @@ async fn keep_registered(server: Arc<Server>) {
 
 /// Writes this replica's key and renews its lease until that fails.
 async fn register(
-    server: &Server,
+    server: &ServerState,
     current: &Mutex<Option<i64>>,
     failures: &mut stdx::FailureLog,
 ) -> Error {
@@ -168,7 +168,7 @@ async fn register(
 }
 
 /// Writes Endpoints and EndpointSlice where they differ from the registered addresses; `false` after a conflict.
-async fn write_endpoints(server: &Server, addresses: &[String]) -> Result<bool, Error> {
+async fn write_endpoints(server: &ServerState, addresses: &[String]) -> Result<bool, Error> {
     let port = json!({"name": "https", "port": server.address.port(), "protocol": "TCP"});
     let ips: Vec<Value> = addresses.iter().map(|ip| json!({"ip": ip})).collect();
     let subsets = json!([{"addresses": ips, "ports": [port]}]);
@@ -191,7 +191,7 @@ async fn write_endpoints(server: &Server, addresses: &[String]) -> Result<bool, 
 
 /// Creates or updates an object unless it is up to date; `false` if another replica has written it meanwhile.
 async fn write_object(
-    server: &Server,
+    server: &ServerState,
     (group, plural): (&str, &str),
     wanted: Value,
 ) -> Result<bool, Error> {

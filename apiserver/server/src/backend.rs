@@ -4,11 +4,17 @@
 //! A [`Backend`] names a server by URL or by Service. Masters need no route into the Pod network: a Pod is reached
 //! through the agent of its node, which connects to its address ([`pipe`]). Connections are TLS with HTTP/1.1 and are kept
 //! for later requests ([`pool`]), because webhooks run at every write.
+//!
+//! Servers that flags name, for authentication, authorization and audit, have their own clients: [`webhook`], [`https`].
 
+pub(crate) mod agents;
+pub(crate) mod front_proxy;
 pub(crate) mod http_proxy;
+pub(crate) mod https;
 pub(crate) mod pipe;
 pub(crate) mod pool;
 pub(crate) mod service;
+pub(crate) mod webhook;
 
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
@@ -21,8 +27,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::aggregation::front_proxy::Identity;
-use crate::server::Server;
+use self::agents::Agents;
+use self::front_proxy::Identity;
 
 pub(crate) use self::pool::Pool;
 
@@ -141,11 +147,11 @@ impl Backend {
     }
 
     /// Opens a connection and completes the TLS handshake.
-    async fn connect(&self, server: &Server, tls: Arc<ClientConfig>) -> Result<Box<dyn Io>, Error> {
+    async fn connect(&self, agents: &Agents, tls: Arc<ClientConfig>) -> Result<Box<dyn Io>, Error> {
         let stream = match &self.place {
             Place::Host { host, port } => tcp_or_tunnel(host, *port).await?,
             Place::Service { namespace, name, port } => {
-                service::connect(server, namespace, name, *port).await?
+                service::connect(agents, namespace, name, *port).await?
             }
         };
         let name = self.server_name();

@@ -16,7 +16,7 @@ use crate::fields;
 use crate::kind::{Kind, Kinds};
 use crate::managers;
 use crate::request_info::Subresource;
-use crate::server::Server;
+use crate::state::ServerState;
 use crate::storage::{Compare, Error, Outcome, Txn, keys};
 use crate::strategy::Generation;
 
@@ -33,7 +33,7 @@ const FLOW_CONTROL_MANAGERS: [&str; 2] = [
 ];
 
 /// Writes missing objects and retries until that succeeds.
-pub(crate) async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<ServerState>) {
     let shutdown = server.shutdown.clone();
     let mut failures = stdx::FailureLog::new("creation of bootstrap objects");
     loop {
@@ -51,11 +51,11 @@ pub(crate) async fn run(server: Arc<Server>) {
             return;
         }
     }
-    server.health.bootstrapped.store(true, Ordering::Release);
+    server.bootstrapped.store(true, Ordering::Release);
 }
 
 /// Writes missing objects once; returns their number, or `None` after a conflict with another replica.
-async fn write_missing(server: &Server) -> Result<Option<usize>, Error> {
+async fn write_missing(server: &ServerState) -> Result<Option<usize>, Error> {
     server.storage.barrier().await?;
     let mut missing = Vec::new();
     for (key, value) in objects(server) {
@@ -121,7 +121,7 @@ fn reconcile(stored: &[u8], wanted: &[u8]) -> Option<bytes::Bytes> {
 type Stored = (bytes::Bytes, bytes::Bytes);
 
 /// Keys and values of all bootstrap objects.
-fn objects(server: &Server) -> Vec<Stored> {
+fn objects(server: &ServerState) -> Vec<Stored> {
     let kinds = server.kinds.load();
     let mut all = Vec::new();
     for (path, objects) in api::bootstrap::objects() {
@@ -146,7 +146,7 @@ fn kind_of(kinds: &Kinds, path: &str) -> Option<Arc<Kind>> {
 }
 
 /// Applies this cluster's configuration to an embedded object; `None` for objects that are created elsewhere.
-fn configure(server: &Server, kind: &Kind, mut object: Value) -> Option<Value> {
+fn configure(server: &ServerState, kind: &Kind, mut object: Value) -> Option<Value> {
     let name = fields::text(&object, "/metadata/name").to_owned();
     match (kind.resource.plural, name.as_str()) {
         ("endpointslices" | "endpoints", _) => return None,

@@ -7,64 +7,38 @@ mod route;
 pub(crate) use body::read;
 
 use api::status::Status;
-use bytes::Bytes;
 use futures::FutureExt;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Request, Response, header};
-use http_body_util::BodyExt;
+use http::{HeaderMap, HeaderValue, Response, header};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use stdx::serve::{Body, PeerInfo};
+use stdx::serve::Body;
 use tracing::Instrument as _;
 
-pub(crate) use self::route::no_such_resource;
 use crate::access::authenticate::{EXTRA_SPACE, has_extra_space};
 use crate::aggregation;
 use crate::audit;
+use crate::call::Call;
 use crate::endpoints;
+use crate::error::no_such_resource;
 use crate::identity::UserInfo;
 use crate::metrics::Labels;
 use crate::negotiate::{Form, Offer};
+use crate::request::{Authenticated, Incoming};
 use crate::request_info::{RequestInfo, Subresource, Verb};
 use crate::respond;
-use crate::rest::{self, Call};
-use crate::server::Server;
+use crate::rest;
+use crate::state::ServerState;
+use crate::streaming;
 use crate::streaming::websocket::Handshake;
 
 /// Size above which a request runs beside the runtime's threads, because decoding its body takes long.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 const AUDIT_ID: &str = "audit-id";
 
-/// Request before authentication.
-pub(crate) struct Incoming {
-    /// Method, URI, headers and extensions of the connection.
-    pub parts: Parts,
-    pub body: Body,
-    /// Address and certificates of the client.
-    pub peer: PeerInfo,
-    /// User of a request from inside this process; `None` for connections.
-    pub identity: Option<UserInfo>,
-}
-
-impl Incoming {
-    pub(crate) fn from_connection(peer: PeerInfo, request: Request<hyper::body::Incoming>) -> Self {
-        let (mut parts, body) = request.into_parts();
-        // Sessions belong to processes: only a call from inside can bind a Lease to this one.
-        parts.headers.remove(client::SESSION);
-        let body = body.map_err(Into::into).boxed_unsync();
-        Self { parts, body, peer, identity: None }
-    }
-
-    pub(crate) fn local(identity: UserInfo, request: Request<Bytes>) -> Self {
-        let (parts, body) = request.into_parts();
-        let body = stdx::serve::full(body);
-        Self { parts, body, peer: PeerInfo::default(), identity: Some(identity) }
-    }
-}
-
 /// Serves a request.
-pub(crate) async fn serve(server: Arc<Server>, request: Incoming) -> Response<Body> {
+pub(crate) async fn serve(server: Arc<ServerState>, request: Incoming) -> Response<Body> {
     let started = Instant::now();
     let audit_id = audit_id(&request.parts.headers);
     let uri = &request.parts.uri;
@@ -123,7 +97,7 @@ fn audit_id(headers: &HeaderMap) -> String {
 }
 
 /// Timeout of a request; `None` for watches and streams.
-fn time_limit(server: &Server, info: &RequestInfo) -> Result<Option<Duration>, Status> {
+fn time_limit(server: &ServerState, info: &RequestInfo) -> Result<Option<Duration>, Status> {
     // A log without `follow` is not long-running: a node that doesn't respond must not hold the request.
     let is_log = info.subresource == Subresource::Log && !info.query.flag("follow");
     if info.long_running() && !is_log {
@@ -168,7 +142,7 @@ fn timed_out() -> Response<Body> {
 
 /// Authenticates and impersonates, then authorizes.
 async fn authenticated(
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     request: Incoming,
     info: RequestInfo,
     form: Form,
@@ -199,7 +173,7 @@ async fn authenticated(
 
 /// Records the request of an authenticated user and returns the user that it acts as.
 async fn acting(
-    server: &Server,
+    server: &ServerState,
     user: UserInfo,
     headers: &HeaderMap,
     info: &RequestInfo,
@@ -217,19 +191,9 @@ fn local_token_ignored(parts: &Parts, user: Result<&UserInfo, &Status>) -> bool 
     user.is_ok_and(|user| user.name == crate::identity::ANONYMOUS) && has_extra_space(parts)
 }
 
-/// Authenticated request.
-pub(crate) struct Authenticated {
-    /// Method, URI, headers and extensions of the connection.
-    pub parts: Parts,
-    pub body: Body,
-    /// Address and certificates of the client.
-    pub peer: PeerInfo,
-    pub user: UserInfo,
-}
-
 /// Serves a request once there are [seats](crate::flow_control) for it.
 async fn admitted(
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     request: Authenticated,
     info: RequestInfo,
     form: Form,
@@ -266,7 +230,7 @@ async fn admitted(
 
 /// Authorizes and dispatches a request.
 async fn authorized(
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     mut request: Authenticated,
     info: RequestInfo,
     form: Form,
@@ -282,8 +246,9 @@ async fn authorized(
         _ => aggregation::openapi::server_of(&server.aggregation, &info.path),
     };
     if let Some(service) = aggregated {
-        let passed = Box::pin(aggregation::proxy::serve(&server, &service, request)).await;
-        return passed.unwrap_or_else(|status| respond::failure(form, &status));
+        let passing =
+            aggregation::proxy::serve(&server.aggregation, &server.config, &service, request);
+        return Box::pin(passing).await.unwrap_or_else(|status| respond::failure(form, &status));
     }
     let config = &server.config.runtime_config;
     if info.is_resource
@@ -317,13 +282,13 @@ fn error_form(headers: &HeaderMap) -> Form {
 
 /// Serves a request for a resource.
 async fn resource(
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     request: Authenticated,
     info: RequestInfo,
 ) -> Result<Response<Body>, Status> {
     let mut kinds = server.kinds.load_full();
     if kinds.get(&info.group, &info.version, &info.resource).is_none() && info.group.contains('.') {
-        Box::pin(server.custom.catch_up(&server, &info.group, &info.resource)).await;
+        Box::pin(server.custom.catch_up(&info.group, &info.resource)).await;
         kinds = server.kinds.load_full();
     }
     let Authenticated { parts, body, peer, user } = request;
@@ -354,7 +319,7 @@ async fn resource(
     }
     if info.subresource.is_streamed() {
         let request = Authenticated { parts, body, peer, user };
-        return Box::pin(rest::subresource::stream(server, request, info, kind)).await;
+        return Box::pin(streaming::serve(server, request, info, kind)).await;
     }
     if kind.is_built_in() && !endpoints::produces(&parts.headers) {
         body::drain(body).await;

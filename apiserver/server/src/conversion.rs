@@ -1,12 +1,10 @@
 //! Conversion of objects between the versions in which their kind is served.
 
-pub(crate) mod autoscaler;
 mod versions;
 
 use api::facts::{Gvk, Ty, registry, split_api_version};
 
 use api::status::Status;
-use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
 
@@ -14,32 +12,7 @@ pub(crate) use self::versions::Versions;
 use crate::document;
 use crate::fields;
 use crate::kind::Kind;
-use crate::kinds;
-
-/// Conversion of stored objects to the versions in which a kind is served.
-#[async_trait]
-pub(crate) trait Converter: Send + Sync {
-    /// Whether stored bytes need no conversion to the kind's version.
-    fn is_current(&self, kind: &Kind, stored: &[u8], revision: i64) -> bool;
-
-    /// Converts objects to the kind's version and keeps their order.
-    async fn convert(&self, kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status>;
-
-    /// Whether a webhook converts, so that versions may have different fields.
-    fn has_webhook(&self) -> bool {
-        false
-    }
-
-    /// Converts a part of an object to the kind's version, without defaults.
-    async fn convert_part(&self, kind: &Kind, object: Value) -> Result<Value, Status> {
-        object_to(kind, object).await
-    }
-
-    /// Converts an object of the kind's version to the version in which it is stored; `None` if it is stored as it is.
-    async fn to_storage(&self, _kind: &Kind, _object: &Value) -> Result<Option<Value>, Status> {
-        Ok(None)
-    }
-}
+use crate::kinds::convert;
 
 /// Converts stored objects, each with its revision, to the kind's version; skips those already in it.
 pub(crate) async fn to_version(kind: &Kind, items: &mut [(Bytes, i64)]) -> Result<(), Status> {
@@ -72,30 +45,6 @@ pub(crate) async fn object_to(kind: &Kind, object: Value) -> Result<Value, Statu
     let Some(converter) = &kind.converter else { return Ok(object) };
     let mut converted = converter.convert(kind, vec![object]).await?;
     converted.pop().ok_or_else(|| Status::internal("conversion returned no object"))
-}
-
-/// Conversion of built-in kinds.
-pub(crate) struct BuiltIn;
-
-#[async_trait]
-impl Converter for BuiltIn {
-    fn is_current(&self, kind: &Kind, stored: &[u8], _revision: i64) -> bool {
-        document::is_in_version(stored, kind.resource.kind, &kind.resource.api_version())
-    }
-
-    async fn convert(&self, kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status> {
-        Ok(objects.into_iter().map(|object| convert(object, kind.gvk())).collect())
-    }
-}
-
-/// Converts an object of a built-in kind.
-pub(crate) fn convert(object: Value, wanted: Gvk<'_>) -> Value {
-    match kinds::strategy(wanted).rules().convert {
-        Some(convert) if fields::text(&object, "/apiVersion") != wanted.api_version() => {
-            convert(object, wanted)
-        }
-        _ => object,
-    }
 }
 
 /// Converts an object to the version of a managed fields entry and returns its type there; `None` if it can't be

@@ -1,4 +1,4 @@
-//! Errors at startup, and conversion of storage errors to a Status.
+//! Errors at startup, and the Status of storage errors and unknown paths.
 
 use api::status::Status;
 
@@ -52,4 +52,9 @@ impl From<storage::Error> for Status {
             storage::Error::Other(text) => Status::internal(&text),
         }
     }
+}
+
+/// 404 for an unknown path in a served group.
+pub(crate) fn no_such_resource() -> Status {
+    Status::new(404, "NotFound", "the server could not find the requested resource")
 }

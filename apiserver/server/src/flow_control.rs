@@ -24,10 +24,12 @@ mod objects;
 mod schema;
 
 use arc_swap::ArcSwap;
+use client::Client;
 use http::{HeaderValue, Response};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use stdx::Shutdown;
 use stdx::serve::Body;
 use tokio::sync::{Notify, oneshot};
 
@@ -38,7 +40,6 @@ use self::schema::Schema;
 use self::{levels::Reason, metrics::Metrics};
 use crate::identity::UserInfo;
 use crate::request_info::{RequestInfo, Verb};
-use crate::server::Server;
 use crate::storage;
 
 pub(crate) use self::debug::page;
@@ -119,19 +120,21 @@ impl FlowControl {
     }
 
     /// Follows FlowSchemas and PriorityLevelConfigurations until shutdown.
-    pub(crate) fn start(self: &Arc<Self>, server: &Arc<Server>) {
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        storage: &storage::Shared,
+        loopback: Client,
+        shutdown: &Shutdown,
+    ) {
         for resource in [Resource::FlowSchemas, Resource::PriorityLevels] {
             let follower = objects::Follower { control: self.clone(), resource };
             let prefix = storage::keys::prefix(&resource.folder(), None);
-            let following = storage::follow::follow(
-                server.storage.clone(),
-                prefix,
-                follower,
-                server.shutdown.clone(),
-            );
+            let following =
+                storage::follow::follow(storage.clone(), prefix, follower, shutdown.clone());
             stdx::task::spawn("flow-control", following);
         }
-        stdx::task::spawn("flow-schemas", dangling::run(server.clone(), self.clone()));
+        let updating = dangling::run(self.clone(), loopback, storage.leading(), shutdown.clone());
+        stdx::task::spawn("flow-schemas", updating);
     }
 
     /// Puts changed objects into effect.

@@ -1,17 +1,22 @@
 //! Served kinds: the facts about a resource, its key prefix in the store, and its write strategy.
 
+pub(crate) mod custom;
+
 use api::facts::{Gvk, Resource, Subresource, Ty, intern, registry};
 use api::patch::ResetFields;
+use api::status::{FieldError, Status};
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use crate::conversion::{self, Converter};
-use crate::custom::{CustomKind, documents};
+use self::custom::CustomKind;
 use crate::kinds;
 use crate::request_info;
 use crate::storage::keys;
-use crate::strategy::Strategy;
+use crate::strategy::{RestMapper, Strategy};
+use crate::{document, fields};
 
 /// Group, version and plural name.
 type Path = (&'static str, &'static str, &'static str);
@@ -35,7 +40,7 @@ impl Kind {
             resource: resource.clone(),
             folder: keys::folder(resource.group, resource.plural),
             strategy,
-            converter: strategy.rules().convert.map(|_| Arc::new(conversion::BuiltIn) as _),
+            converter: strategy.rules().convert.map(|_| Arc::new(BuiltIn) as _),
             custom: None,
         }
     }
@@ -130,6 +135,86 @@ impl Kind {
     }
 }
 
+/// Sets apiVersion, kind and defaults of a decoded or patched object.
+pub(crate) fn settle(object: &mut Value, kind: &Kind) -> Result<(), Status> {
+    let gvk = kind.gvk();
+    if !kind.is_built_in() {
+        check_type(object, kind)?;
+    }
+    if let Some(map) = object.as_object_mut() {
+        map.insert("apiVersion".into(), gvk.api_version().into());
+        map.insert("kind".into(), gvk.kind.into());
+    }
+    if !object.get("metadata").is_some_and(Value::is_object) {
+        fields::set(object, "/metadata", serde_json::json!({}));
+    }
+    match &kind.custom {
+        Some(custom) => custom.version().set_defaults(object)?,
+        None => api::defaults::apply(gvk, object),
+    }
+    kind.strategy.normalize(object);
+    Ok(())
+}
+
+/// Rejects a custom object of another type.
+fn check_type(object: &Value, kind: &Kind) -> Result<(), Status> {
+    let (api_version, name) = (fields::text(object, "/apiVersion"), fields::text(object, "/kind"));
+    let wanted = kind.resource.api_version();
+    let mut errors = Vec::new();
+    for (field, given, wanted) in
+        [("kind", name, kind.resource.kind), ("apiVersion", api_version, wanted.as_str())]
+    {
+        if !given.is_empty() && given != wanted {
+            errors.push(FieldError::invalid(field, given, &format!("must be {wanted}")));
+        }
+    }
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let (group, _) = api::facts::split_api_version(api_version);
+    Err(Status::invalid(group, name, fields::text(object, "/metadata/name"), errors))
+}
+
+/// Conversion of stored objects to the versions in which a kind is served.
+#[async_trait]
+pub(crate) trait Converter: Send + Sync {
+    /// Whether stored bytes need no conversion to the kind's version.
+    fn is_current(&self, kind: &Kind, stored: &[u8], revision: i64) -> bool;
+
+    /// Converts objects to the kind's version and keeps their order.
+    async fn convert(&self, kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status>;
+
+    /// Whether a webhook converts, so that versions may have different fields.
+    fn has_webhook(&self) -> bool {
+        false
+    }
+
+    /// Converts a part of an object to the kind's version, without defaults.
+    async fn convert_part(&self, kind: &Kind, object: Value) -> Result<Value, Status> {
+        let mut converted = self.convert(kind, vec![object]).await?;
+        converted.pop().ok_or_else(|| Status::internal("conversion returned no object"))
+    }
+
+    /// Converts an object of the kind's version to the version in which it is stored; `None` if it is stored as it is.
+    async fn to_storage(&self, _kind: &Kind, _object: &Value) -> Result<Option<Value>, Status> {
+        Ok(None)
+    }
+}
+
+/// Conversion of built-in kinds.
+struct BuiltIn;
+
+#[async_trait]
+impl Converter for BuiltIn {
+    fn is_current(&self, kind: &Kind, stored: &[u8], _revision: i64) -> bool {
+        document::is_in_version(stored, kind.resource.kind, &kind.resource.api_version())
+    }
+
+    async fn convert(&self, kind: &Kind, objects: Vec<Value>) -> Result<Vec<Value>, Status> {
+        Ok(objects.into_iter().map(|object| kinds::convert(object, kind.gvk())).collect())
+    }
+}
+
 /// Kinds by path, and their groups.
 #[derive(Default)]
 struct Table {
@@ -162,7 +247,8 @@ static BUILT_IN: LazyLock<Table> = LazyLock::new(|| {
 #[derive(Default)]
 pub(crate) struct Kinds {
     custom: Table,
-    aggregated: OnceLock<Value>,
+    /// Aggregated discovery document, once a client has asked for it.
+    pub aggregated: OnceLock<Value>,
 }
 
 impl Kinds {
@@ -196,13 +282,14 @@ impl Kinds {
         BUILT_IN.by_path.values().chain(self.custom())
     }
 
-    /// Aggregated discovery document of all named groups, built at the first call.
-    pub(crate) fn aggregated_discovery(&self) -> &Value {
-        self.aggregated.get_or_init(|| documents::aggregated(self))
-    }
-
     /// Kinds of custom resources, in no particular order.
     pub(crate) fn custom(&self) -> impl Iterator<Item = &Arc<Kind>> {
         self.custom.by_path.values()
+    }
+}
+
+impl RestMapper for ArcSwap<Kinds> {
+    fn plural(&self, gvk: Gvk<'_>) -> Option<&'static str> {
+        self.load().all().find(|kind| kind.gvk() == gvk).map(|kind| kind.resource.plural)
     }
 }

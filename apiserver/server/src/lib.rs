@@ -8,20 +8,28 @@
 pub mod config;
 pub mod error;
 mod server;
+mod state;
 
 mod chain;
 mod flow_control;
 mod inflight;
+mod request;
 mod request_info;
 
 pub mod access;
+mod attributes;
 pub mod audit;
 mod identity;
 
 mod endpoints;
+mod gzip;
 mod negotiate;
+mod protobuf_cache;
 mod respond;
+mod shared_events;
 
+mod answer;
+mod call;
 mod rest;
 mod selector_index;
 
@@ -38,6 +46,7 @@ mod strategy;
 
 mod aggregation;
 mod backend;
+mod forward;
 mod streaming;
 
 pub mod storage;

@@ -6,19 +6,20 @@ use http::{Request, Response};
 use std::sync::Arc;
 use stdx::serve::Body;
 
-use crate::chain::{self, Incoming};
+use crate::chain;
 use crate::identity::UserInfo;
-use crate::server::Server;
+use crate::request::Incoming;
+use crate::state::ServerState;
 
 /// Transport of a component in this process.
 pub(crate) struct Local {
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     user: UserInfo,
 }
 
 impl Local {
     /// Creates a transport for requests of a user.
-    pub(crate) fn new(server: Arc<Server>, user: UserInfo) -> Self {
+    pub(crate) fn new(server: Arc<ServerState>, user: UserInfo) -> Self {
         Self { server, user }
     }
 }

@@ -6,20 +6,12 @@
 use api::patch::Update;
 use serde_json::Value;
 
-use crate::admission;
 use crate::conversion::Versions;
 use crate::fields;
 use crate::kind::Kind;
 use crate::request_info::Subresource;
-use crate::rest::Call;
-use crate::strategy::Ctx;
 
 const PATH: &str = "/metadata/managedFields";
-
-/// Whether a write may keep its managed fields apart, unless the client has sent some.
-pub(crate) fn may_be_apart(call: &Call, dry_run: bool) -> bool {
-    !dry_run && call.kind.converter.is_none() && !admission::has_extensions(call)
-}
 
 /// Whether an object has managed fields.
 pub(crate) fn has_managed_fields(object: &Value) -> bool {
@@ -34,32 +26,44 @@ pub(crate) fn attach(object: &mut Value, entries: Option<&str>) {
 }
 
 /// The managed fields of a new object, to be kept apart.
-pub(crate) fn of_created(ctx: &Ctx<'_>, new: &Value, manager: &str) -> Option<String> {
-    let versions = Versions::new(ctx.kind);
-    with_update(&versions, ctx.kind, ctx.subresource, manager, |update| update.of_created(new))
+pub(crate) fn of_created(
+    kind: &Kind,
+    subresource: &Subresource,
+    new: &Value,
+    manager: &str,
+) -> Option<String> {
+    let versions = Versions::new(kind);
+    with_update(&versions, kind, subresource, manager, |update| update.of_created(new))
 }
 
 /// The managed fields of a changed object, to be kept apart. Those in the object are ignored and removed.
 pub(crate) fn of_changed(
-    ctx: &Ctx<'_>,
+    kind: &Kind,
+    subresource: &Subresource,
     (old, entries): (&Value, Option<&str>),
     new: &mut Value,
     manager: &str,
 ) -> Option<String> {
     fields::remove(new, PATH);
-    let (old, versions) = ((old, entries?), Versions::new(ctx.kind));
-    with_update(&versions, ctx.kind, ctx.subresource, manager, |update| update.of_changed(old, new))
+    let (old, versions) = ((old, entries?), Versions::new(kind));
+    with_update(&versions, kind, subresource, manager, |update| update.of_changed(old, new))
 }
 
 /// Assigns the fields that a create, update or patch has changed to its manager.
-pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value, manager: &str) {
+pub(crate) async fn updated(
+    kind: &Kind,
+    subresource: &Subresource,
+    old: Option<&Value>,
+    new: &mut Value,
+    manager: &str,
+) {
     match old {
-        old if ctx.kind.has_conversion_webhook() => {
+        old if kind.has_conversion_webhook() => {
             let sent = &*new;
-            let recorded = Versions::run(ctx.kind, |versions| {
+            let recorded = Versions::run(kind, |versions| {
                 let mut new = sent.clone();
                 let record = |update: Update<'_>| update.record(old, &mut new);
-                with_update(versions, ctx.kind, ctx.subresource, manager, record);
+                with_update(versions, kind, subresource, manager, record);
                 new
             })
             .await;
@@ -71,11 +75,11 @@ pub(crate) async fn updated(ctx: &Ctx<'_>, old: Option<&Value>, new: &mut Value,
                         error = status.message,
                         "managed fields compared without conversion"
                     );
-                    record(ctx.kind, ctx.subresource, old, new, manager);
+                    record(kind, subresource, old, new, manager);
                 }
             }
         }
-        old => record(ctx.kind, ctx.subresource, old, new, manager),
+        old => record(kind, subresource, old, new, manager),
     }
 }
 

@@ -9,23 +9,22 @@ use api::codec;
 use api::facts::{Ty, registry, split_api_version};
 use api::status::Status;
 use bytes::{BufMut, Bytes, BytesMut};
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderValue, Response, header};
 use serde_json::{Map, Value, json};
-use std::io::Write;
 use stdx::serve::{Body, full};
 
 use self::list_body::ListBody;
+use crate::answer::{Answer, List, Payload};
 use crate::audit::{self, policy::Level};
+use crate::call::Call;
 use crate::conversion;
 use crate::document;
 use crate::fields;
+use crate::gzip::gzip_bytes;
 use crate::kind::Kind;
 use crate::negotiate::{Encoding, Form, Shape, not_acceptable};
 use crate::request_info::Verb;
-use crate::rest::call::{Answer, Call, List, Payload};
-use crate::rest::watch::shared::Include;
+use crate::shared_events::Include;
 
 /// Size above which bodies are compressed for clients that accept gzip.
 const GZIP_FROM: usize = 128 * 1024;
@@ -452,12 +451,6 @@ pub(crate) fn failure(form: Form, status: &Status) -> Response<Body> {
         response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
     }
     response
-}
-
-/// Compresses bytes; fast rather than small.
-pub(crate) fn gzip_bytes(bytes: &[u8]) -> Option<Bytes> {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4), Compression::fast());
-    encoder.write_all(bytes).and_then(|()| encoder.finish()).ok().map(Bytes::from)
 }
 
 /// Builds a response and compresses large bodies.

@@ -1,9 +1,9 @@
 //! Request verbs, one file each, for all kinds. A verb turns a [`Call`], which is an authorized request, into an
 //! [`Answer`].
 
+pub(crate) mod admission;
 mod attempts;
 pub(crate) mod before;
-pub(crate) mod call;
 pub(crate) mod commit;
 pub(crate) mod continue_token;
 pub(crate) mod create;
@@ -11,7 +11,6 @@ pub(crate) mod delete;
 pub(crate) mod delete_collection;
 pub(crate) mod delete_options;
 mod empty_lists;
-mod footprint;
 pub(crate) mod get;
 pub(crate) mod input;
 pub(crate) mod list;
@@ -32,10 +31,10 @@ use std::time::Duration;
 use stdx::serve::Body;
 use tokio::time::Instant;
 
-pub(crate) use self::call::{Answer, Call, List, Payload};
+use crate::answer::{Answer, List, Payload};
 use crate::audit;
-use crate::custom;
-use crate::kind::Kind;
+use crate::call::Call;
+use crate::kind::{Kind, custom};
 use crate::negotiate::Offer;
 use crate::request_info::{RequestInfo, Subresource, Verb};
 use crate::respond;
@@ -124,7 +123,7 @@ async fn attempt(call: &Call) -> Result<Answer, Status> {
 /// Repeats a request for the kind as its definition is now.
 async fn with_present_definition(call: &Call) -> Option<Call> {
     let (server, info) = (&call.server, &call.info);
-    server.custom.catch_up(server, &info.group, &info.resource).await;
+    server.custom.catch_up(&info.group, &info.resource).await;
     let kind = server.kinds.load().get(&info.group, &info.version, &info.resource)?;
     Some(call.derived(kind, info.clone()))
 }

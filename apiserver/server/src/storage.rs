@@ -8,14 +8,18 @@ pub mod embedded;
 pub mod encryption;
 pub mod etcd;
 pub(crate) mod follow;
+pub(crate) mod footprint;
 pub(crate) mod keys;
 pub mod memory;
 pub(crate) mod pages;
+mod reader;
 mod shared_lease;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::Arc;
+
+pub(crate) use self::reader::Reader;
 
 /// Error of a storage request.
 #[derive(Debug, Clone, thiserror::Error)]

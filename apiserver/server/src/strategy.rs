@@ -1,24 +1,42 @@
 //! Write strategy of a kind: what the generic verbs can't derive from the kind's facts. All methods have defaults;
 //! about two dozen kinds override some.
 
-use api::facts::Gvk;
+use api::facts::{Gvk, Resource};
 use api::patch::ResetFields;
 use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
 use http::HeaderMap;
+use ipnet::IpNet;
 use serde_json::Value;
 use std::borrow::Cow;
 
+use crate::access::Authorizer;
 use crate::identity::UserInfo;
-use crate::kind::Kind;
 use crate::request_info::Subresource;
-use crate::server::Server;
-use crate::storage::{Txn, keys};
+use crate::sessions::Sessions;
+use crate::storage::{Reader, Txn, keys};
+
+/// Everything that a strategy may use besides its request.
+pub(crate) struct Cluster<'a> {
+    pub storage: Reader<'a>,
+    pub authorizer: Authorizer<'a>,
+    pub mapper: &'a dyn RestMapper,
+    pub sessions: &'a Sessions,
+    pub service_cidr: IpNet,
+    /// First and last port of the node port range.
+    pub node_ports: (u16, u16),
+}
+
+/// Mapping from kinds to resources, as upstream's `meta.RESTMapper`.
+pub(crate) trait RestMapper: Sync {
+    /// Plural name of a kind, if it is served.
+    fn plural(&self, gvk: Gvk<'_>) -> Option<&'static str>;
+}
 
 /// Context of a write.
 pub(crate) struct Ctx<'a> {
-    pub server: &'a Server,
-    pub kind: &'a Kind,
+    pub cluster: Cluster<'a>,
+    pub resource: &'a Resource,
     /// Authenticated user.
     pub user: &'a UserInfo,
     /// Subresource of the request.
@@ -31,7 +49,7 @@ pub(crate) struct Ctx<'a> {
 
 impl Ctx<'_> {
     pub(crate) fn gvk(&self) -> Gvk<'static> {
-        self.kind.gvk()
+        self.resource.gvk()
     }
 
     /// Reads the latest state of a cluster-scoped object; null if it doesn't exist.
@@ -42,7 +60,7 @@ impl Ctx<'_> {
         name: &str,
     ) -> Result<Value, Status> {
         let key = keys::object(&keys::folder(group, plural), "", name);
-        let Some(item) = self.server.storage.get_latest(&key).await?.item else {
+        let Some(item) = self.cluster.storage.get_latest(&key).await?.item else {
             return Ok(Value::Null);
         };
         crate::document::decode(&item.value, item.revision)

@@ -6,8 +6,6 @@
 //! because masters have no route into the pod network.
 
 mod admission;
-pub(crate) mod agents;
-pub(crate) mod forward;
 mod links;
 mod pods;
 mod proxy;
@@ -18,14 +16,14 @@ use http::Response;
 use std::sync::Arc;
 use stdx::serve::Body;
 
-use crate::chain::Authenticated;
 use crate::kind::Kind;
+use crate::request::Authenticated;
 use crate::request_info::{RequestInfo, Subresource};
-use crate::server::Server;
+use crate::state::ServerState;
 
 /// Serves a streaming subresource.
 pub(crate) async fn serve(
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     request: Authenticated,
     info: RequestInfo,
     kind: Arc<Kind>,
@@ -39,6 +37,6 @@ pub(crate) async fn serve(
         ("pods", Subresource::Proxy) => proxy::pod(&server, request, &info).await,
         ("services", Subresource::Proxy) => proxy::service(&server, request, &info).await,
         ("nodes", Subresource::Proxy) => proxy::node(&server, request, &info).await,
-        _ => Err(crate::chain::no_such_resource()),
+        _ => Err(crate::error::no_such_resource()),
     }
 }

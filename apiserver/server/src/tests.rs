@@ -230,8 +230,7 @@ async fn deleting_a_service_account_invalidates_its_tokens() {
     let (_, known) = rig.admin(review, Some(ask)).await;
     assert_eq!(known["status"]["user"]["username"], "system:serviceaccount:default:s", "{known}");
     rig.admin(&format!("DELETE {accounts}/s"), None).await;
-    let ask =
-        json!({"spec": {"token": token, "audiences": [rig.server.access.tokens.issuer(), "x"]}});
+    let ask = json!({"spec": {"token": token, "audiences": [rig.server.state.access.tokens.issuer(), "x"]}});
     let (_, gone) = rig.admin(review, Some(ask)).await;
     assert_eq!(gone["status"].get("authenticated"), None, "{gone}");
 }

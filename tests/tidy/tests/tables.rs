@@ -34,6 +34,7 @@ const TABLES: &[Table] = &[
             "lookup",
             "matching",
             "mod",
+            "plugin",
             "resources",
             "tests",
         ],

@@ -17,6 +17,7 @@ use super::anonymous::Anonymous;
 use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::bootstrap_tokens::BootstrapTokens;
 use super::client_certificates::ClientCertificates;
+use super::configuration::Settings;
 use super::jwt::JwtTokens;
 use super::request_header::RequestHeader;
 use super::static_tokens::StaticTokens;
@@ -25,7 +26,9 @@ use super::tokens::Tokens;
 use crate::error::Error;
 use crate::identity::UserInfo;
 use crate::storage;
-use crate::streaming::websocket::TOKEN_PROTOCOL;
+
+/// Prefix of the WebSocket subprotocol that carries a bearer token.
+pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// Warning for an Authorization header with extra blanks.
 pub(crate) const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
@@ -47,16 +50,16 @@ impl std::fmt::Display for Refused {
 
 /// Authenticators in order. Methods that aren't configured are missing.
 pub(super) fn table(
-    config: &crate::Config,
+    config: &Settings<'_>,
     storage: &storage::Shared,
     tokens: &Arc<Tokens>,
 ) -> Result<Vec<Box<dyn Authenticator>>, Error> {
-    let access = &config.access;
+    let access = config.access;
     let (proxies, clients) = (access.request_header.as_ref(), config.tls.client_ca.as_deref());
     let rows = [
         row(proxies.map(|proxies| RequestHeader::load(proxies, clients)).transpose()?),
         row(config.tls.client_verifier()?.map(|one| ClientCertificates::new(one, storage.clone()))),
-        row(config.token_auth_file.as_deref().map(StaticTokens::load).transpose()?),
+        row(config.token_auth_file.map(StaticTokens::load).transpose()?),
         row(Some(tokens.clone())),
         row(config.bootstrap_tokens.then(|| BootstrapTokens::new(storage.clone()))),
         row(JwtTokens::load(access, tokens.issuers())?),
@@ -79,12 +82,12 @@ pub(crate) struct Authenticators {
 
 impl Authenticators {
     pub(super) fn new(
-        config: &crate::Config,
+        config: &Settings<'_>,
         storage: &storage::Shared,
         tokens: &Arc<Tokens>,
     ) -> Result<Self, Error> {
         let rows = table(config, storage, tokens)?;
-        let anonymous = Anonymous::load(&config.access)?;
+        let anonymous = Anonymous::load(config.access)?;
         Ok(Self { rows, anonymous, audiences: tokens.audiences().to_vec() })
     }
 

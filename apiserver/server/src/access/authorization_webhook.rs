@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::cache::{Cache, Key};
 use super::subject_access_review::{MatchConditions, spec, to_v1beta1};
-use super::webhook::Webhook;
 use super::{Attributes, Verdict, authorization_configuration as configuration};
+use crate::backend::webhook::Webhook;
 use crate::fields;
 use crate::identity::UserInfo;
 

@@ -1,6 +1,6 @@
 //! Configuration of authentication and authorization, as kube-apiserver's flags give it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::authorization_configuration::Authorizers;
@@ -49,4 +49,16 @@ impl Default for Issuers {
     fn default() -> Self {
         Self::Given { issuers: Vec::new(), algorithms: Vec::new() }
     }
+}
+
+/// The fields of the [server's configuration](crate::Config) that access control reads.
+pub(crate) struct Settings<'a> {
+    pub access: &'a Config,
+    pub tls: &'a stdx::tls::ServerTls,
+    pub issuer: &'a str,
+    pub signing_key: &'a Path,
+    pub verifying_keys: &'a [PathBuf],
+    pub extend_token_expiration: bool,
+    pub token_auth_file: Option<&'a Path>,
+    pub bootstrap_tokens: bool,
 }

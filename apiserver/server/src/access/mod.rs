@@ -18,7 +18,6 @@ pub(crate) mod cache;
 pub(crate) mod client_certificates;
 pub mod configuration;
 pub(crate) mod escalation;
-pub(crate) mod https;
 pub(crate) mod impersonate;
 pub mod jwt;
 pub(crate) mod node;
@@ -32,17 +31,18 @@ pub(crate) mod subject_access_review;
 pub(crate) mod token_keys;
 pub mod token_webhook;
 pub(crate) mod tokens;
-pub(crate) mod webhook;
 
 use api::status::Status;
 use std::sync::Arc;
 
 use self::authenticate::Authenticators;
 use self::authorize::Chain;
+use self::configuration::Settings;
+use self::escalation::Grant;
 use self::node::Nodes;
 use self::rbac::Rbac;
 use self::tokens::Tokens;
-use crate::config::Config;
+use crate::attributes::Attributes;
 use crate::error::Error;
 use crate::identity::UserInfo;
 use crate::request_info::RequestInfo;
@@ -60,55 +60,22 @@ pub(crate) struct Access {
     authorizers: Chain,
 }
 
-/// Attributes of a request that authorization checks.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Attributes<'a> {
-    /// Verb of a resource request, or lower-case HTTP method of another.
-    pub verb: &'a str,
-    /// Whether the request is for a resource.
-    pub is_resource: bool,
-    pub group: &'a str,
-    pub version: &'a str,
-    pub resource: &'a str,
-    /// Subresource; empty for the object itself.
-    pub subresource: &'a str,
-    /// Namespace; empty for cluster scope and for all namespaces.
-    pub namespace: &'a str,
-    /// Object name; empty for collections.
-    pub name: &'a str,
-    /// Path of a request that is not for a resource.
-    pub path: &'a str,
-    /// Field selector of a list or watch.
-    pub field_selector: &'a str,
-    /// Label selector of a list or watch.
-    pub label_selector: &'a str,
-}
+/// View of [`Access`] for admission plugins and strategies: it checks permissions, and neither issues nor verifies
+/// credentials.
+#[derive(Clone, Copy)]
+pub(crate) struct Authorizer<'a>(&'a Access);
 
-impl<'a> Attributes<'a> {
-    /// Attributes of a parsed request.
-    pub(crate) fn of(info: &'a RequestInfo) -> Self {
-        Self {
-            verb: info.verb_name(),
-            is_resource: info.is_resource,
-            group: &info.group,
-            version: &info.version,
-            resource: &info.resource,
-            subresource: info.subresource.as_str(),
-            namespace: &info.namespace,
-            name: &info.name,
-            path: &info.path,
-            field_selector: info.query.text("fieldSelector"),
-            label_selector: info.query.text("labelSelector"),
-        }
+impl<'a> Authorizer<'a> {
+    pub(crate) fn new(access: &'a Access) -> Self {
+        Self(access)
     }
 
-    /// `resource/subresource`, or the resource alone.
-    pub(crate) fn full_resource(&self) -> String {
-        if self.subresource.is_empty() {
-            self.resource.to_owned()
-        } else {
-            format!("{}/{}", self.resource, self.subresource)
-        }
+    pub(crate) async fn decide(self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
+        self.0.decide(user, wanted).await
+    }
+
+    pub(crate) async fn check_grant(self, grant: &Grant<'_>) -> Result<(), Status> {
+        self.0.check_grant(grant).await
     }
 }
 
@@ -149,11 +116,11 @@ impl From<Decision> for Verdict {
 
 impl Access {
     /// Creates authenticators and authorizers as configured.
-    pub(crate) fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Settings<'_>, storage: storage::Shared) -> Result<Self, Error> {
         let tokens = Arc::new(Tokens::new(config, storage.clone())?);
         let authenticators = Authenticators::new(config, &storage, &tokens)?;
         let (nodes, rbac) = (Arc::new(Nodes::new(storage.clone())), Arc::<Rbac>::default());
-        let authorizers = Chain::load(&config.access, nodes.clone(), rbac.clone(), storage)?;
+        let authorizers = Chain::load(config.access, nodes.clone(), rbac.clone(), storage)?;
         Ok(Self { tokens, authenticators, rbac, nodes, authorizers })
     }
 
@@ -165,7 +132,7 @@ impl Access {
     ) -> Result<(), Status> {
         let wanted = Attributes::of(info);
         let verdict = self.decide(user, &wanted).await;
-        crate::audit::authorized(&verdict);
+        crate::audit::authorized(verdict.allowed, &verdict.reason);
         if verdict.allowed { Ok(()) } else { Err(forbidden(user, &wanted, &verdict.reason)) }
     }
 

@@ -1,10 +1,15 @@
 //! Permissions on the signers of certificates: the verbs `approve`, `sign` and `attest`.
 
-use super::{Access, Attributes};
+use super::{Attributes, Authorizer};
 use crate::identity::UserInfo;
 
 /// Whether the user has a verb on the signer or on all signers of its domain.
-pub(crate) async fn is_allowed(access: &Access, user: &UserInfo, verb: &str, signer: &str) -> bool {
+pub(crate) async fn is_allowed(
+    authorizer: Authorizer<'_>,
+    user: &UserInfo,
+    verb: &str,
+    signer: &str,
+) -> bool {
     let domain = signer.split('/').next().unwrap_or_default();
     let wildcard = format!("{domain}/*");
     for name in [signer, &wildcard] {
@@ -16,7 +21,7 @@ pub(crate) async fn is_allowed(access: &Access, user: &UserInfo, verb: &str, sig
             name,
             ..Attributes::default()
         };
-        if access.decide(user, &wanted).await.allowed {
+        if authorizer.decide(user, &wanted).await.allowed {
             return true;
         }
     }

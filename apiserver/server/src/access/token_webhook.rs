@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::authenticator::{Authenticator, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
-use super::webhook::Webhook;
+use crate::backend::webhook::Webhook;
 use crate::error::Error;
 use crate::fields;
 use crate::identity::UserInfo;

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
+use super::configuration::Settings;
 use super::token_keys::{Key, signing_key, verifying_keys};
-use crate::config::Config;
 use crate::document;
 use crate::error::Error;
 use crate::fields;
@@ -133,22 +133,22 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     /// Loads the configured keys.
-    pub(crate) fn new(config: &Config, storage: storage::Shared) -> Result<Self, Error> {
+    pub(crate) fn new(config: &Settings<'_>, storage: storage::Shared) -> Result<Self, Error> {
         let mut all = Vec::new();
         let mut signing = None;
         if !config.signing_key.as_os_str().is_empty() {
-            let (encoding, key) = signing_key(&config.signing_key)?;
+            let (encoding, key) = signing_key(config.signing_key)?;
             signing = Some((encoding, key.algorithm, key.id.clone()));
             all.push(key);
         }
-        for path in &config.verifying_keys {
+        for path in config.verifying_keys {
             for key in verifying_keys(path)? {
                 if all.iter().all(|known: &Key| known.id != key.id) {
                     all.push(key);
                 }
             }
         }
-        let mut issuers = vec![config.issuer.clone()];
+        let mut issuers = vec![config.issuer.to_owned()];
         issuers.extend(config.access.further_issuers.iter().cloned());
         let given = &config.access.audiences;
         let audiences = if given.is_empty() { issuers.clone() } else { given.clone() };

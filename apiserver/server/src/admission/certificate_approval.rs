@@ -48,7 +48,7 @@ impl Plugin for CertificateSigning {
 
 async fn require(review: &Review<'_>, verb: &str) -> Result<(), Status> {
     let signer = review.old.map_or("", |old| fields::text(old, "/spec/signerName"));
-    if signers::is_allowed(&review.call.server.access, &review.call.user, verb, signer).await {
+    if signers::is_allowed(review.authorizer, review.user, verb, signer).await {
         return Ok(());
     }
     let why = format!("user not permitted to {verb} requests with signerName {signer:?}");

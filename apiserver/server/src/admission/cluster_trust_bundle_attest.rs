@@ -23,7 +23,7 @@ impl Plugin for ClusterTrustBundleAttest {
         // Labels need the permission too: Pods select their bundles by them.
         let same = is_garbage_collection(bundle, review.old);
         let signer = fields::text(bundle, "/spec/signerName");
-        let (access, user) = (&review.call.server.access, &review.call.user);
+        let (access, user) = (review.authorizer, review.user);
         if signer.is_empty() || same || signers::is_allowed(access, user, "attest", signer).await {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 use super::default_storage_class::newest;
-use super::{Plugin, Review, lookup};
+use super::{Plugin, Review};
 use crate::fields;
 
 const GROUP: &str = "networking.k8s.io";
@@ -28,7 +28,7 @@ impl Plugin for DefaultIngressClass {
         if fields::has(ingress, "/spec/ingressClassName") || fields::has(ingress, LEGACY_CLASS) {
             return Ok(());
         }
-        let classes = lookup::all(review.call, GROUP, "ingressclasses", "").await?;
+        let classes = review.lister.all(GROUP, "ingressclasses", "").await?;
         let is_default = |class: &Arc<Value>| fields::text(class, IS_DEFAULT) == "true";
         if let Some(class) = newest(classes.into_iter().filter(is_default)) {
             fields::set(ingress, "/spec/ingressClassName", fields::text(&class, "/metadata/name"));

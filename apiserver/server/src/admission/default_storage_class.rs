@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use std::sync::Arc;
 
-use super::{Plugin, Review, lookup};
+use super::{Plugin, Review};
 use crate::fields;
 
 /// Legacy annotation for the class.
@@ -29,7 +29,7 @@ impl Plugin for DefaultStorageClass {
         if fields::has(claim, "/spec/storageClassName") || fields::has(claim, LEGACY_CLASS) {
             return Ok(());
         }
-        let classes = lookup::all(review.call, "storage.k8s.io", "storageclasses", "").await?;
+        let classes = review.lister.all("storage.k8s.io", "storageclasses", "").await?;
         let is_default =
             |class: &Arc<Value>| IS_DEFAULT.iter().any(|path| fields::text(class, path) == "true");
         if let Some(class) = newest(classes.into_iter().filter(is_default)) {

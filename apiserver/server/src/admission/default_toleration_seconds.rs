@@ -10,7 +10,8 @@ use crate::fields;
 
 const TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
-pub(super) struct DefaultTolerationSeconds;
+/// The plugin, with the seconds for each of [`TAINTS`].
+pub(super) struct DefaultTolerationSeconds(pub [i64; 2]);
 
 #[async_trait]
 impl Plugin for DefaultTolerationSeconds {
@@ -18,13 +19,9 @@ impl Plugin for DefaultTolerationSeconds {
         review.is("", "pods") && review.operation != Operation::Delete
     }
 
-    async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
+    async fn mutate(&self, _review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
         if let Some(pod) = object {
-            let config = &review.call.server.config;
-            complete(
-                pod,
-                [config.not_ready_toleration_seconds, config.unreachable_toleration_seconds],
-            );
+            complete(pod, self.0);
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use cel::{Activation, ErrorKind, Outcome, Program, limits};
 use serde_json::Value;
 
 use super::webhook::review;
-use super::{Operation, Review, lookup};
-use crate::access::Attributes;
+use super::{Operation, Review};
+use crate::attributes::Attributes;
 use crate::identity::{ACCOUNT_PREFIX, UserInfo};
 use crate::kind::Kind;
 
@@ -53,16 +53,16 @@ impl Variables {
         take("uid");
         let name = crate::fields::text(&request, "/namespace");
         let is_new_namespace =
-            review.call.kind.is("", "namespaces") && review.operation == Operation::Create;
+            review.kind.is("", "namespaces") && review.operation == Operation::Create;
         let namespace = match name {
             "" => Value::Null,
             _ if is_new_namespace => object.clone(),
             name => {
-                let found = lookup::object(review.call, "", "namespaces", "", name).await?;
+                let found = review.lister.object("", "namespaces", "", name).await?;
                 found.as_deref().cloned().unwrap_or_default()
             }
         };
-        let info = &review.call.info;
+        let info = review.info;
         let resource = Resource {
             group: info.group.clone(),
             resource: info.resource.clone(),
@@ -144,8 +144,8 @@ async fn decide(review: &Review<'_>, check: &Check) -> Decision {
             ..Attributes::default()
         },
     };
-    let user = account.as_ref().unwrap_or(&review.call.user);
-    let verdict = review.call.server.access.decide(user, &attributes).await;
+    let user = account.as_ref().unwrap_or(review.user);
+    let verdict = review.authorizer.decide(user, &attributes).await;
     Decision { allowed: verdict.allowed, reason: verdict.reason, error: verdict.error }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 use super::resources::{Amounts, amounts, of_pod};
-use super::{Operation, Plugin, Review, lookup};
+use super::{Operation, Plugin, Review};
 use crate::fields;
 use crate::request_info::Subresource;
 
@@ -66,7 +66,7 @@ impl Plugin for LimitRanger {
 }
 
 async fn ranges(review: &Review<'_>) -> Result<Vec<Arc<Value>>, Status> {
-    lookup::all(review.call, "", "limitranges", review.call.namespace()).await
+    review.lister.all("", "limitranges", review.namespace()).await
 }
 
 /// Sets default requests and limits of a Pod's containers.

@@ -1,15 +1,15 @@
 //! Reads objects for admission plugins from the store.
 
 use api::status::Status;
+use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 use serde_json::Value;
 use std::sync::Arc;
 
-use super::resource_quota::turns::Turns;
 use crate::document;
-use crate::rest::Call;
-use crate::storage::{Item, Range, keys};
+use crate::kind::Kinds;
+use crate::storage::{Item, Range, Reader, footprint::Footprint, keys};
 
 /// Number of parsed objects that are kept, and of results of lookups.
 const CACHED_OBJECTS: usize = 256;
@@ -49,20 +49,13 @@ pub(crate) struct LookupCache {
     results: Cache<LookupKey, Arc<[Found]>>,
     /// Key prefixes of the stable resources.
     prefixes: [Bytes; STABLE.len()],
-    /// Order in which writes read and update quotas.
-    pub(super) quota_turns: Turns,
 }
 
 impl Default for LookupCache {
     fn default() -> Self {
         let prefixes =
             STABLE.map(|(group, plural)| keys::prefix(&keys::folder(group, plural), None));
-        Self {
-            objects: Cache::new(CACHED_OBJECTS),
-            results: Cache::new(CACHED_OBJECTS),
-            prefixes,
-            quota_turns: Turns::default(),
-        }
+        Self { objects: Cache::new(CACHED_OBJECTS), results: Cache::new(CACHED_OBJECTS), prefixes }
     }
 }
 
@@ -97,76 +90,109 @@ impl LookupCache {
     }
 }
 
-/// `None` unless the result can be cached.
-fn lookup_key(
-    call: &Call,
-    resource: (&str, &str),
-    namespace: &str,
-    name: Option<&str>,
-) -> Option<LookupKey> {
-    let resource = STABLE.iter().position(|stable| *stable == resource)?;
-    let last_change = call.server.storage.last_change(&call.server.lookups.prefixes[resource])?;
-    let (namespace, name) = (namespace.to_owned(), name.map(str::to_owned));
-    Some(LookupKey { resource, last_change, namespace, name })
+/// Reads of one request's admission, in place of upstream's listers and RESTMapper.
+pub(crate) struct Lister<'a> {
+    storage: Reader<'a>,
+    kinds: &'a ArcSwap<Kinds>,
+    cache: &'a LookupCache,
+    footprint: &'a Footprint,
 }
 
-/// Reads an object by name: from this replica at first, linearizably if it is missing there.
-pub(super) async fn object(
-    call: &Call,
-    group: &str,
-    plural: &str,
-    namespace: &str,
-    name: &str,
-) -> Result<Option<Arc<Value>>, Status> {
-    let cache = &call.server.lookups;
-    let cacheable = lookup_key(call, (group, plural), namespace, Some(name));
-    if let Some([found]) = cacheable.as_ref().and_then(|key| cache.results.get(key)).as_deref() {
-        call.footprint.record(&found.key, found.revision);
-        return Ok(Some(found.object.clone()));
+impl<'a> Lister<'a> {
+    pub(crate) fn new(
+        storage: Reader<'a>,
+        kinds: &'a ArcSwap<Kinds>,
+        cache: &'a LookupCache,
+        footprint: &'a Footprint,
+    ) -> Self {
+        Self { storage, kinds, cache, footprint }
     }
-    let key = keys::object(&keys::folder(group, plural), namespace, name);
-    let Some(item) = call.read(&key, false).await? else { return Ok(None) };
-    Ok(cache.decode_result(cacheable, &[item])?.first().map(|found| found.object.clone()))
-}
 
-/// Reads a Node from this replica only, for plugins that can do without it.
-pub(super) async fn known_node(call: &Call, name: &str) -> Result<Option<Arc<Value>>, Status> {
-    let key = keys::object(&keys::folder("", "nodes"), "", name);
-    let item = call.server.storage.get_local(&key).await?.item;
-    item.map(|item| Ok(call.server.lookups.decode(&item)?.object)).transpose()
-}
-
-/// Lists a resource in one namespace, or in all if `namespace` is empty.
-pub(super) async fn all(
-    call: &Call,
-    group: &str,
-    plural: &str,
-    namespace: &str,
-) -> Result<Vec<Arc<Value>>, Status> {
-    let found = all_stored(call, group, plural, namespace).await?;
-    Ok(found.iter().map(|found| found.object.clone()).collect())
-}
-
-/// [`all`] with keys and revisions.
-pub(super) async fn all_stored(
-    call: &Call,
-    group: &str,
-    plural: &str,
-    namespace: &str,
-) -> Result<Arc<[Found]>, Status> {
-    let cache = &call.server.lookups;
-    let cacheable = lookup_key(call, (group, plural), namespace, None);
-    let found = if let Some(found) = cacheable.as_ref().and_then(|key| cache.results.get(key)) {
-        found
-    } else {
-        let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
-        let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
-        cache.decode_result(cacheable, &call.server.storage.range(range).await?.items)?
-    };
-    if STABLE.contains(&(group, plural)) {
-        found.iter().for_each(|one| call.footprint.record(&one.key, one.revision));
+    /// The kinds that are served now.
+    pub(super) fn kinds(&self) -> Guard<Arc<Kinds>> {
+        self.kinds.load()
     }
-    Ok(found)
+
+    /// Waits until reads see everything that was committed before.
+    pub(super) async fn catch_up(&self) -> Result<(), Status> {
+        self.storage.barrier().await?;
+        Ok(())
+    }
+
+    /// `None` unless the result can be cached.
+    fn lookup_key(
+        &self,
+        resource: (&str, &str),
+        namespace: &str,
+        name: Option<&str>,
+    ) -> Option<LookupKey> {
+        let resource = STABLE.iter().position(|stable| *stable == resource)?;
+        let last_change = self.storage.last_change(&self.cache.prefixes[resource])?;
+        let (namespace, name) = (namespace.to_owned(), name.map(str::to_owned));
+        Some(LookupKey { resource, last_change, namespace, name })
+    }
+
+    /// Reads an object by name: from this replica at first, linearizably if it is missing there.
+    pub(super) async fn object(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Arc<Value>>, Status> {
+        let cache = self.cache;
+        let cacheable = self.lookup_key((group, plural), namespace, Some(name));
+        if let Some([found]) = cacheable.as_ref().and_then(|key| cache.results.get(key)).as_deref()
+        {
+            self.footprint.record(&found.key, found.revision);
+            return Ok(Some(found.object.clone()));
+        }
+        let key = keys::object(&keys::folder(group, plural), namespace, name);
+        let Some(item) = self.footprint.read(self.storage, &key, false).await? else {
+            return Ok(None);
+        };
+        Ok(cache.decode_result(cacheable, &[item])?.first().map(|found| found.object.clone()))
+    }
+
+    /// Reads a Node from this replica only, for plugins that can do without it.
+    pub(super) async fn known_node(&self, name: &str) -> Result<Option<Arc<Value>>, Status> {
+        let key = keys::object(&keys::folder("", "nodes"), "", name);
+        let item = self.storage.get_local(&key).await?.item;
+        item.map(|item| Ok(self.cache.decode(&item)?.object)).transpose()
+    }
+
+    /// Lists a resource in one namespace, or in all if `namespace` is empty.
+    pub(super) async fn all(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+    ) -> Result<Vec<Arc<Value>>, Status> {
+        let found = self.all_stored(group, plural, namespace).await?;
+        Ok(found.iter().map(|found| found.object.clone()).collect())
+    }
+
+    /// [`all`](Self::all) with keys and revisions.
+    pub(super) async fn all_stored(
+        &self,
+        group: &str,
+        plural: &str,
+        namespace: &str,
+    ) -> Result<Arc<[Found]>, Status> {
+        let cache = self.cache;
+        let cacheable = self.lookup_key((group, plural), namespace, None);
+        let found = if let Some(found) = cacheable.as_ref().and_then(|key| cache.results.get(key)) {
+            found
+        } else {
+            let start = keys::prefix(&keys::folder(group, plural), Some(namespace));
+            let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
+            cache.decode_result(cacheable, &self.storage.range(range).await?.items)?
+        };
+        if STABLE.contains(&(group, plural)) {
+            found.iter().for_each(|one| self.footprint.record(&one.key, one.revision));
+        }
+        Ok(found)
+    }
 }
 
 /// Checks that a name can be that of an object, in the words of upstream's client.

@@ -7,7 +7,7 @@ use api::status::Status;
 use serde_json::Value;
 use std::sync::Arc;
 
-use super::{Operation, Review, lookup};
+use super::{Operation, Review};
 use crate::fields;
 use crate::kind::Kind;
 
@@ -78,8 +78,8 @@ impl Matcher {
         review: &Review<'_>,
         object: Option<&Value>,
     ) -> Result<Option<Arc<Kind>>, Status> {
-        let kind = &review.call.kind;
-        if kind.resource.group == EXEMPT_GROUP || review.call.has_extensions.get() == Some(&false) {
+        let kind = review.kind;
+        if kind.resource.group == EXEMPT_GROUP || review.skips_extensions {
             return Ok(None);
         }
         let Some(seen) = self.matching_kind(review, object) else { return Ok(None) };
@@ -99,11 +99,11 @@ impl Matcher {
 
     /// The written kind, or an equivalent one, that a rule names.
     fn matching_kind(&self, review: &Review<'_>, object: Option<&Value>) -> Option<Arc<Kind>> {
-        let own = &review.call.kind;
+        let own = review.kind;
         let matches = |kind: &Kind, rules: &[Rule]| {
             rules.iter().any(|rule| rule.matches(kind, review, object))
         };
-        let kinds = review.call.server.kinds.load();
+        let kinds = review.lister.kinds();
         let others = || kinds.all().filter(|kind| self.equivalent && kind.folder == own.folder);
         if matches(own, &self.excluded) || others().any(|kind| matches(kind, &self.excluded)) {
             return None;
@@ -120,9 +120,8 @@ impl Matcher {
         review: &Review<'_>,
         object: Option<&Value>,
     ) -> Result<bool, Status> {
-        let call = review.call;
-        let is_namespace = call.kind.is("", "namespaces");
-        let namespace = if is_namespace { review.name(object) } else { call.namespace() };
+        let is_namespace = review.kind.is("", "namespaces");
+        let namespace = if is_namespace { review.name(object) } else { review.namespace() };
         if self.namespaces.is_empty() || namespace.is_empty() {
             return Ok(true);
         }
@@ -131,7 +130,7 @@ impl Matcher {
         if is_namespace && review.operation != Operation::Delete {
             return Ok(object.is_some_and(labels));
         }
-        let found = lookup::object(call, "", "namespaces", "", namespace).await?;
+        let found = review.lister.object("", "namespaces", "", namespace).await?;
         found.as_deref().map(labels).ok_or_else(|| Status::not_found("", "namespaces", namespace))
     }
 }

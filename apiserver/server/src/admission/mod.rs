@@ -4,6 +4,9 @@
 //! strategy and validation, `validate` after them. A plugin implements either or both. The order is upstream's, and
 //! it matters: later plugins see the changes of earlier ones.
 //!
+//! A plugin gets its settings once, from the [`Initializer`], and a [`Review`] for each write. It has no other access
+//! to the server or the request.
+//!
 //! Admission webhooks and policies are rows at the end of the table. When one of them changes an object, the whole
 //! mutating pass runs a second time, so that the plugins before it see the change too.
 
@@ -22,10 +25,11 @@ mod matching;
 mod namespace_lifecycle;
 mod node_restriction;
 mod persistent_volume_claim_resize;
+mod plugin;
 mod pod_resize;
 mod pod_security;
 mod pod_topology_labels;
-pub(crate) mod policy;
+mod policy;
 mod priority;
 mod resource_quota;
 mod resources;
@@ -33,119 +37,84 @@ mod runtime_class;
 mod service_account;
 mod storage_object_in_use_protection;
 mod taint_nodes_by_condition;
-pub(crate) mod webhook;
+mod webhook;
 
-use api::facts::{Gvk, Ty};
 use api::status::Status;
-use async_trait::async_trait;
-use parking_lot::Mutex;
 use serde_json::Value;
-use std::collections::HashMap;
+use std::sync::Arc;
+use stdx::Shutdown;
 
-use crate::fields;
-use crate::kind::Kind;
+use self::plugin::Plugin;
 use crate::request_info::Subresource;
-use crate::rest::Call;
+use crate::{backend, storage};
 
-pub(crate) use self::lookup::LookupCache;
-pub(crate) use self::resource_quota::charge;
+pub(crate) use self::lookup::{Lister, LookupCache};
+pub(crate) use self::plugin::{Operation, Review, WarningRecorder};
+pub(crate) use self::policy::Policies;
+pub(crate) use self::resource_quota::{charge, turns::Turns};
+pub(crate) use self::webhook::Webhooks;
 
-/// Operation that admission reviews.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operation {
-    Create,
-    Update,
-    Delete,
-    /// Stream to a Pod, Service or Node.
-    Connect,
+/// Dependencies from which each plugin takes its own, as from upstream's `admission.PluginInitializer`.
+pub(crate) struct Initializer<'a> {
+    pub settings: &'a configuration::Admission,
+    /// Default tolerations of nodes that are not ready, and of unreachable ones.
+    pub toleration_seconds: [i64; 2],
+    pub backends: &'a Arc<backend::Pool>,
+    pub webhooks: Webhooks,
+    pub policies: Policies,
 }
 
-impl Operation {
-    /// Name in webhook configurations and policies.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Create => "CREATE",
-            Self::Update => "UPDATE",
-            Self::Delete => "DELETE",
-            Self::Connect => "CONNECT",
-        }
-    }
-}
-
-/// Write under review.
-pub(crate) struct Review<'a> {
-    pub call: &'a Call,
-    pub operation: Operation,
-    /// Stored object; `None` for a creation.
-    pub old: Option<&'a Value>,
-    /// Nothing will be stored.
-    pub dry_run: bool,
-    invocations: Mutex<Invocations>,
-}
-
-/// Calls of webhooks and policies during the mutating passes.
-#[derive(Default)]
-struct Invocations {
-    /// The second pass runs.
-    again: bool,
-    /// A webhook or policy has changed the object.
-    changed: bool,
-    /// The object as each webhook or policy left it.
-    left: HashMap<String, Value>,
-}
-
-/// Admission plugin.
-#[async_trait]
-pub(crate) trait Plugin: Send + Sync {
-    /// Whether the plugin reviews a write.
-    fn handles(&self, review: &Review<'_>) -> bool;
-
-    /// Changes or rejects the new object; `None` for a deletion.
-    async fn mutate(
-        &self,
-        _review: &Review<'_>,
-        _object: Option<&mut Value>,
-    ) -> Result<(), Status> {
-        Ok(())
-    }
-
-    /// Rejects an invalid write.
-    async fn validate(&self, _review: &Review<'_>, _object: Option<&Value>) -> Result<(), Status> {
-        Ok(())
-    }
-}
+type Factory = fn(&Initializer<'_>) -> Box<dyn Plugin>;
 
 /// All plugins by their names in `--disable-admission-plugins`, in the order of their calls.
-pub(crate) const PLUGINS: &[(&str, &dyn Plugin)] = &[
-    ("NamespaceLifecycle", &namespace_lifecycle::NamespaceLifecycle),
-    ("LimitRanger", &limit_ranger::LimitRanger),
-    ("ServiceAccount", &service_account::ServiceAccount),
-    ("NodeRestriction", &node_restriction::NodeRestriction),
-    ("TaintNodesByCondition", &taint_nodes_by_condition::TaintNodesByCondition),
-    ("PodSecurity", &pod_security::PodSecurity),
-    ("Priority", &priority::Priority),
-    ("DefaultTolerationSeconds", &default_toleration_seconds::DefaultTolerationSeconds),
-    ("DefaultStorageClass", &default_storage_class::DefaultStorageClass),
-    (
-        "StorageObjectInUseProtection",
-        &storage_object_in_use_protection::StorageObjectInUseProtection,
-    ),
-    ("PersistentVolumeClaimResize", &persistent_volume_claim_resize::PersistentVolumeClaimResize),
-    ("RuntimeClass", &runtime_class::RuntimeClass),
-    ("CertificateApproval", &certificate_approval::CertificateApproval),
-    ("CertificateSigning", &certificate_approval::CertificateSigning),
-    ("ClusterTrustBundleAttest", &cluster_trust_bundle_attest::ClusterTrustBundleAttest),
-    (
-        "CertificateSubjectRestriction",
-        &certificate_subject_restriction::CertificateSubjectRestriction,
-    ),
-    ("DefaultIngressClass", &default_ingress_class::DefaultIngressClass),
-    ("PodTopologyLabels", &pod_topology_labels::PodTopologyLabels),
-    ("PodResizeValidator", &pod_resize::PodResizeValidator),
-    ("MutatingAdmissionPolicy", &policy::MutatingPolicy),
-    ("MutatingAdmissionWebhook", &webhook::MutatingWebhook),
-    ("ValidatingAdmissionPolicy", &policy::ValidatingPolicy),
-    ("ValidatingAdmissionWebhook", &webhook::ValidatingWebhook),
+const PLUGINS: &[(&str, Factory)] = &[
+    ("NamespaceLifecycle", |_| Box::new(namespace_lifecycle::NamespaceLifecycle)),
+    ("LimitRanger", |_| Box::new(limit_ranger::LimitRanger)),
+    ("ServiceAccount", |_| Box::new(service_account::ServiceAccount)),
+    ("NodeRestriction", |_| Box::new(node_restriction::NodeRestriction)),
+    ("TaintNodesByCondition", |_| Box::new(taint_nodes_by_condition::TaintNodesByCondition)),
+    ("PodSecurity", |init| Box::new(pod_security::PodSecurity(init.settings.pod_security.clone()))),
+    ("Priority", |_| Box::new(priority::Priority)),
+    ("DefaultTolerationSeconds", |init| {
+        Box::new(default_toleration_seconds::DefaultTolerationSeconds(init.toleration_seconds))
+    }),
+    ("DefaultStorageClass", |_| Box::new(default_storage_class::DefaultStorageClass)),
+    ("StorageObjectInUseProtection", |_| {
+        Box::new(storage_object_in_use_protection::StorageObjectInUseProtection)
+    }),
+    ("PersistentVolumeClaimResize", |_| {
+        Box::new(persistent_volume_claim_resize::PersistentVolumeClaimResize)
+    }),
+    ("RuntimeClass", |_| Box::new(runtime_class::RuntimeClass)),
+    ("CertificateApproval", |_| Box::new(certificate_approval::CertificateApproval)),
+    ("CertificateSigning", |_| Box::new(certificate_approval::CertificateSigning)),
+    ("ClusterTrustBundleAttest", |_| {
+        Box::new(cluster_trust_bundle_attest::ClusterTrustBundleAttest)
+    }),
+    ("CertificateSubjectRestriction", |_| {
+        Box::new(certificate_subject_restriction::CertificateSubjectRestriction)
+    }),
+    ("DefaultIngressClass", |_| Box::new(default_ingress_class::DefaultIngressClass)),
+    ("PodTopologyLabels", |_| Box::new(pod_topology_labels::PodTopologyLabels)),
+    ("PodResizeValidator", |_| Box::new(pod_resize::PodResizeValidator)),
+    ("MutatingAdmissionPolicy", |init| {
+        Box::new(policy::MutatingPolicy(init.policies.mutating.clone()))
+    }),
+    ("MutatingAdmissionWebhook", |init| {
+        Box::new(webhook::MutatingWebhook {
+            webhooks: init.webhooks.mutating.clone(),
+            backends: init.backends.clone(),
+        })
+    }),
+    ("ValidatingAdmissionPolicy", |init| {
+        Box::new(policy::ValidatingPolicy(init.policies.validating.clone()))
+    }),
+    ("ValidatingAdmissionWebhook", |init| {
+        Box::new(webhook::ValidatingWebhook {
+            webhooks: init.webhooks.validating.clone(),
+            backends: init.backends.clone(),
+        })
+    }),
 ];
 
 /// Whether an admission plugin of this name is built in.
@@ -153,140 +122,74 @@ pub fn is_admission_plugin(name: &str) -> bool {
     PLUGINS.iter().any(|(known, _)| *known == name)
 }
 
-/// Whether a webhook or policy may review a write. If none does, neither will one that is added during the request.
-pub(crate) fn has_extensions(call: &Call) -> bool {
-    let (webhooks, policies) = (&call.server.webhooks, &call.server.policies);
-    let names = |matcher: &matching::Matcher| {
-        matcher.names(call.kind.resource.plural, call.info.subresource.as_str())
-    };
-    *call.has_extensions.get_or_init(|| {
-        [&webhooks.mutating, &webhooks.validating]
+/// The enabled plugins of a server.
+pub(crate) struct Chain {
+    plugins: Vec<Box<dyn Plugin>>,
+    pub webhooks: Webhooks,
+    policies: Policies,
+}
+
+impl Chain {
+    pub(crate) fn new(init: Initializer<'_>, disabled: &[String]) -> Self {
+        let enabled = PLUGINS.iter().filter(|(name, _)| !disabled.iter().any(|one| one == name));
+        let plugins = enabled.map(|(_, factory)| factory(&init)).collect();
+        Self { plugins, webhooks: init.webhooks, policies: init.policies }
+    }
+
+    /// Follows webhook configurations and policies until shutdown.
+    pub(crate) fn start(&self, storage: &storage::Shared, shutdown: &Shutdown) {
+        self.webhooks.start(storage, shutdown);
+        self.policies.start(storage, shutdown);
+    }
+
+    /// Whether any webhook or policy exists.
+    pub(crate) fn has_extensions(&self) -> bool {
+        self.any_extension(|_| true)
+    }
+
+    /// Whether a rule of a webhook or policy names a resource.
+    pub(crate) fn has_extensions_for(&self, plural: &str, subresource: &Subresource) -> bool {
+        self.any_extension(|matcher| matcher.names(plural, subresource.as_str()))
+    }
+
+    fn any_extension(&self, test: impl Fn(&matching::Matcher) -> bool) -> bool {
+        [&self.webhooks.mutating, &self.webhooks.validating]
             .iter()
-            .any(|all| all.load().iter().any(|webhook| names(&webhook.matcher)))
-            || [&policies.mutating, &policies.validating]
+            .any(|all| all.load().iter().any(|webhook| test(&webhook.matcher)))
+            || [&self.policies.mutating, &self.policies.validating]
                 .iter()
-                .any(|all| all.load().iter().any(|(policy, _)| names(&policy.matcher)))
-    })
-}
-
-/// Enabled plugins that review a write.
-fn plugins<'r>(review: &'r Review<'_>) -> impl Iterator<Item = &'static dyn Plugin> + 'r {
-    let disabled = &review.call.server.config.disabled_admission_plugins;
-    PLUGINS
-        .iter()
-        .filter(move |(name, plugin)| {
-            !disabled.iter().any(|one| one == name) && plugin.handles(review)
-        })
-        .map(|(_, plugin)| *plugin)
-}
-
-impl<'a> Review<'a> {
-    pub(crate) fn new(
-        call: &'a Call,
-        operation: Operation,
-        old: Option<&'a Value>,
-        dry_run: bool,
-    ) -> Self {
-        Self { call, operation, old, dry_run, invocations: Mutex::default() }
+                .any(|all| all.load().iter().any(|(policy, _)| test(&policy.matcher)))
     }
 
-    /// Whether a mutating webhook or policy is to be invoked: always in the first pass; in the second one if it asks for
-    /// reinvocation and the object has changed since.
-    fn is_wanted_again(&self, name: &str, reinvoked: bool, object: Option<&Value>) -> bool {
-        let invocations = self.invocations.lock();
-        !invocations.again || (reinvoked && invocations.left.get(name) != object)
-    }
-
-    /// Number of the mutating pass, from 0.
-    fn round(&self) -> usize {
-        usize::from(self.invocations.lock().again)
-    }
-
-    /// Records how a mutating webhook or policy left the object.
-    fn was_invoked(&self, name: &str, changed: bool, object: Option<&Value>) {
-        let mut invocations = self.invocations.lock();
-        invocations.changed |= changed;
-        invocations.left.extend(object.map(|object| (name.to_owned(), object.clone())));
-    }
-
-    /// Type of the object under review: that of the subresource where it has its own, such as a Binding.
-    pub(crate) fn ty<'k>(&self, kind: &'k Kind) -> Ty<'k> {
-        let own = kind.subresource(self.subresource().as_str()).and_then(|part| part.ty);
-        own.map_or_else(|| kind.ty(), |id| api::facts::registry().ty(id))
-    }
-
-    /// Kind of the object under review.
-    pub(crate) fn gvk(&self, kind: &Kind) -> Gvk<'static> {
-        let own = kind.subresource(self.subresource().as_str()).map(|part| part.kind);
-        own.filter(|own| !own.kind.is_empty()).unwrap_or_else(|| kind.gvk())
-    }
-}
-
-impl Review<'_> {
-    /// Whether the write is to this resource and not to a subresource.
-    pub(crate) fn is(&self, group: &str, plural: &str) -> bool {
-        self.is_resource(group, plural) && self.subresource().is_none()
-    }
-
-    /// Whether the write is to this resource or one of its subresources.
-    pub(crate) fn is_resource(&self, group: &str, plural: &str) -> bool {
-        self.call.kind.is(group, plural)
-    }
-
-    pub(crate) fn subresource(&self) -> &Subresource {
-        &self.call.info.subresource
-    }
-
-    /// Whether the write creates an object of this resource.
-    pub(crate) fn creates(&self, group: &str, plural: &str) -> bool {
-        self.operation == Operation::Create && self.is(group, plural)
-    }
-
-    /// Name in the request, or that of the new object.
-    pub(crate) fn name<'b>(&'b self, object: Option<&'b Value>) -> &'b str {
-        let own = object.map(|object| fields::text(object, "/metadata/name")).unwrap_or_default();
-        if own.is_empty() { &self.call.info.name } else { own }
-    }
-
-    /// 403 with upstream's message and this reason.
-    pub(crate) fn forbidden(&self, object: Option<&Value>, why: &str) -> Status {
-        let resource = &self.call.kind.resource;
-        Status::forbidden(resource.group, resource.plural, self.name(object), why)
-    }
-}
-
-/// Runs the mutating pass of all plugins.
-pub(crate) async fn mutate(
-    call: &Call,
-    operation: Operation,
-    mut object: Option<&mut Value>,
-    old: Option<&Value>,
-    dry_run: bool,
-) -> Result<(), Status> {
-    let review = Review::new(call, operation, old, dry_run);
-    loop {
-        for plugin in plugins(&review) {
-            plugin.mutate(&review, object.as_deref_mut()).await?;
+    /// Runs the mutating pass.
+    pub(crate) async fn mutate(
+        &self,
+        review: &Review<'_>,
+        mut object: Option<&mut Value>,
+    ) -> Result<(), Status> {
+        loop {
+            for plugin in &self.plugins {
+                if plugin.handles(review) {
+                    plugin.mutate(review, object.as_deref_mut()).await?;
+                }
+            }
+            if !review.next_round() {
+                return Ok(());
+            }
         }
-        let mut invocations = review.invocations.lock();
-        if invocations.again || !invocations.changed {
-            return Ok(());
-        }
-        invocations.again = true;
     }
-}
 
-/// Runs the validating pass of all plugins.
-pub(crate) async fn validate(
-    call: &Call,
-    operation: Operation,
-    object: Option<&Value>,
-    old: Option<&Value>,
-    dry_run: bool,
-) -> Result<(), Status> {
-    let review = Review::new(call, operation, old, dry_run);
-    for plugin in plugins(&review) {
-        plugin.validate(&review, object).await?;
+    /// Runs the validating pass.
+    pub(crate) async fn validate(
+        &self,
+        review: &Review<'_>,
+        object: Option<&Value>,
+    ) -> Result<(), Status> {
+        for plugin in &self.plugins {
+            if plugin.handles(review) {
+                plugin.validate(review, object).await?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
 }

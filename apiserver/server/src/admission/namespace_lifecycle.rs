@@ -4,7 +4,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Review, lookup};
+use super::{Operation, Plugin, Review};
 use crate::fields;
 
 /// Namespaces that can't be deleted.
@@ -15,14 +15,13 @@ pub(super) struct NamespaceLifecycle;
 #[async_trait]
 impl Plugin for NamespaceLifecycle {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let call = review.call;
-        if call.kind.is("", "namespaces") {
+        if review.kind.is("", "namespaces") {
             return review.operation == Operation::Delete;
         }
         // Access reviews reveal nothing about namespaces, so they are allowed in missing ones.
         review.operation == Operation::Create
-            && !call.namespace().is_empty()
-            && (call.kind.resource.group != "authorization.k8s.io")
+            && !review.namespace().is_empty()
+            && (review.kind.resource.group != "authorization.k8s.io")
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
@@ -34,9 +33,8 @@ impl Plugin for NamespaceLifecycle {
             }
             return Ok(());
         }
-        let namespace = review.call.namespace();
-        let Some(found) = lookup::object(review.call, "", "namespaces", "", namespace).await?
-        else {
+        let namespace = review.namespace();
+        let Some(found) = review.lister.object("", "namespaces", "", namespace).await? else {
             return Err(Status::not_found("", "namespaces", namespace));
         };
         if fields::text(&found, "/status/phase") != "Terminating" {

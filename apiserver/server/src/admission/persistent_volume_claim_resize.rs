@@ -5,7 +5,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Review, lookup};
+use super::{Operation, Plugin, Review};
 use crate::fields;
 
 const REQUESTED_STORAGE: &str = "/spec/resources/requests/storage";
@@ -39,7 +39,7 @@ impl Plugin for PersistentVolumeClaimResize {
         let class = if class.is_empty() {
             None
         } else {
-            lookup::object(review.call, "storage.k8s.io", "storageclasses", "", class).await?
+            review.lister.object("storage.k8s.io", "storageclasses", "", class).await?
         };
         if class.is_some_and(|class| fields::flag(&class, "/allowVolumeExpansion")) {
             return Ok(());

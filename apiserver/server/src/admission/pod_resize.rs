@@ -4,7 +4,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::{Operation, Plugin, Review, lookup, resources};
+use super::{Operation, Plugin, Review, resources};
 use crate::fields;
 use crate::request_info::Subresource;
 
@@ -24,7 +24,7 @@ impl Plugin for PodResizeValidator {
         if name.is_empty() || pod["spec"] == old["spec"] {
             return Ok(());
         }
-        let Some(node) = lookup::object(review.call, "", "nodes", "", name).await? else {
+        let Some(node) = review.lister.object("", "nodes", "", name).await? else {
             return Err(review.forbidden(Some(pod), &format!("node {name:?} not found")));
         };
         let Some((reason, why)) = obstacle(&pod["spec"], &node) else { return Ok(()) };

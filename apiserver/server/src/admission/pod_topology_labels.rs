@@ -4,7 +4,7 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Plugin, Review, lookup};
+use super::{Plugin, Review};
 use crate::fields;
 
 /// Copied labels.
@@ -24,7 +24,7 @@ impl Plugin for PodTopologyLabels {
         if node.is_empty() {
             return Ok(());
         }
-        if let Some(node) = lookup::known_node(review.call, node).await? {
+        if let Some(node) = review.lister.known_node(node).await? {
             copy(pod, &node);
         }
         Ok(())

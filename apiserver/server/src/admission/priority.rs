@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use std::sync::Arc;
 
-use super::{Operation, Plugin, Review, lookup};
+use super::{Operation, Plugin, Review};
 use crate::fields;
 
 const GROUP: &str = "scheduling.k8s.io";
@@ -100,7 +100,7 @@ async fn class(review: &Review<'_>, pod: &Value) -> Result<Class, Status> {
             |default| read(&default),
         ));
     }
-    if let Some(class) = lookup::object(review.call, GROUP, "priorityclasses", "", name).await? {
+    if let Some(class) = review.lister.object(GROUP, "priorityclasses", "", name).await? {
         return Ok(read(&class));
     }
     match SYSTEM_CLASSES.iter().find(|(system, _)| *system == name) {
@@ -130,7 +130,7 @@ fn read(class: &Value) -> Class {
 
 /// Default class; the one with the lowest value if there are several.
 async fn default(review: &Review<'_>) -> Result<Option<Arc<Value>>, Status> {
-    let classes = lookup::all(review.call, GROUP, "priorityclasses", "").await?;
+    let classes = review.lister.all(GROUP, "priorityclasses", "").await?;
     let defaults = classes.into_iter().filter(|class| fields::flag(class, "/globalDefault"));
     Ok(defaults.min_by_key(|class| fields::integer(class, "/value").unwrap_or(0)))
 }

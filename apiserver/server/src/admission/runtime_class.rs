@@ -41,7 +41,7 @@ async fn class(review: &Review<'_>, pod: &Value) -> Result<Option<Value>, Status
         return Ok(None);
     }
     lookup::check_name(name).map_err(|why| Status::new(500, "", &why))?;
-    let class = lookup::object(review.call, "node.k8s.io", "runtimeclasses", "", name).await?;
+    let class = review.lister.object("node.k8s.io", "runtimeclasses", "", name).await?;
     let missing = || {
         let why = format!("pod rejected: RuntimeClass {name:?} not found");
         review.forbidden(Some(pod), &why)

@@ -69,7 +69,7 @@ impl Plugin for ServiceAccount {
         }
         let name = fields::text(pod, "/spec/serviceAccountName");
         if name.is_empty() {
-            let (namespace, name) = (review.call.namespace(), review.name(object));
+            let (namespace, name) = (review.namespace(), review.name(object));
             let why = format!("no service account specified for pod {namespace}/{name}");
             return Err(review.forbidden(object, &why));
         }
@@ -91,12 +91,12 @@ fn check_secrets(review: &Review<'_>, pod: &Value, account: &Value) -> Result<()
 
 /// Reads the ServiceAccount of a Pod and waits for the default one.
 async fn find_account(review: &Review<'_>, pod: &Value, name: &str) -> Result<Arc<Value>, Status> {
-    let namespace = review.call.namespace();
+    let namespace = review.namespace();
     for attempt in 0..LOOKUP_ATTEMPTS {
         if attempt > 0 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        let found = lookup::object(review.call, "", "serviceaccounts", namespace, name).await?;
+        let found = review.lister.object("", "serviceaccounts", namespace, name).await?;
         if let Some(account) = found {
             return Ok(account);
         }

@@ -9,13 +9,14 @@ use client::Client;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use stdx::Shutdown;
 use stdx::pki::{Authority, CertSpec};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::authentication_trust;
-use crate::identity::MASTERS;
-use crate::server::Server;
-use crate::storage::{Compare, Error, Event, Item, Outcome, Txn, follow, keys};
+use crate::backend::Pool;
+use crate::config::Config;
+use crate::storage::{Compare, Error, Event, Item, Outcome, Shared, Txn, follow, keys};
 
 /// Common name of the certificate, which is also the only one that aggregated servers accept.
 const COMMON_NAME: &str = "front-proxy-client";
@@ -26,39 +27,20 @@ const ROTATION_INTERVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Interval at which the ConfigMap is checked, in addition to its deletion.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which a request of a starting server waits for the first certificate.
-const ISSUE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Certificate and key as PEM.
-pub(crate) type Identity = (Vec<u8>, Vec<u8>);
-
-/// The current identity.
-#[derive(Default)]
-pub(crate) struct FrontProxy(watch::Sender<Option<Arc<Identity>>>);
-
-impl FrontProxy {
-    /// The client certificate and its key; `None` if the first one is not issued in time.
-    pub(crate) async fn identity(&self) -> Option<Arc<Identity>> {
-        let mut current = self.0.subscribe();
-        let issued = tokio::time::timeout(ISSUE_TIMEOUT, current.wait_for(Option::is_some)).await;
-        issued.ok()?.ok()?.clone()
-    }
-
-    /// Replaces the identity for all later requests.
-    pub(crate) fn set(&self, identity: Identity) {
-        self.0.send_replace(Some(Arc::new(identity)));
-    }
-}
 
 /// Keeps the identity and what aggregated servers know of it up to date until shutdown.
-pub(crate) async fn run(server: Arc<Server>) {
-    let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
-    let shutdown = server.shutdown.clone();
+pub(crate) async fn run(
+    config: Arc<Config>,
+    storage: Shared,
+    backends: Arc<Pool>,
+    client: Client,
+    shutdown: Shutdown,
+) {
     let deleted = Arc::new(Notify::new());
     let key =
         keys::object(&keys::folder("", "configmaps"), "kube-system", authentication_trust::NAME);
     let following =
-        follow::follow(server.storage.clone(), key, Deletion(deleted.clone()), shutdown.clone());
+        follow::follow(storage.clone(), key, Deletion(deleted.clone()), shutdown.clone());
     stdx::task::spawn("authentication-trust", following);
     let mut issued: Option<(Instant, String)> = None;
     let mut failures =
@@ -67,10 +49,10 @@ pub(crate) async fn run(server: Arc<Server>) {
         let round = async {
             let authority = match issued.take() {
                 Some(known) if known.0.elapsed() < ROTATION_INTERVAL => known,
-                _ => (Instant::now(), renew(&server).await?),
+                _ => (Instant::now(), renew(&config, &storage, &backends).await?),
             };
             let authority = &issued.insert(authority).1;
-            let required = authentication_trust::required(&server.config, authority, COMMON_NAME)
+            let required = authentication_trust::required(&config, authority, COMMON_NAME)
                 .map_err(|error| error.to_string())?;
             let published = authentication_trust::publish(&client, &required).await;
             match published {
@@ -111,31 +93,30 @@ impl follow::Follower for Deletion {
 }
 
 /// Issues a certificate and returns its authority as PEM, which is empty for a certificate of the configuration.
-async fn renew(server: &Server) -> Result<String, String> {
+async fn renew(config: &Config, storage: &Shared, backends: &Pool) -> Result<String, String> {
     let text = |error: &dyn std::fmt::Display| error.to_string();
-    let config = &server.config;
     let (identity, authority) = match (&config.proxy_client_cert, &config.proxy_client_key) {
         (Some(cert), Some(key)) => {
             let read = |path| std::fs::read(path).map_err(|error| error.to_string());
             ((read(cert)?, read(key)?), String::new())
         }
         _ => {
-            let authority = authority(server).await.map_err(|error| text(&error))?;
+            let authority = authority(storage).await.map_err(|error| text(&error))?;
             let spec = CertSpec { cn: COMMON_NAME.to_owned(), client: true, ..CertSpec::default() };
             let issued = authority.issue(&spec).map_err(|error| text(&error))?;
             let identity = (issued.cert_pem.into_bytes(), issued.key_pem.into_bytes());
             (identity, authority.cert_pem().to_owned())
         }
     };
-    server.front_proxy.set(identity);
+    backends.front_proxy.set(identity);
     Ok(authority)
 }
 
 /// The authority of all replicas; the first replica creates it.
-async fn authority(server: &Server) -> Result<Authority, Error> {
+async fn authority(storage: &Shared) -> Result<Authority, Error> {
     let unusable = |error: stdx::pki::Error| Error::Other(stdx::chain(&error));
     loop {
-        if let Some(item) = server.storage.get_latest(&AUTHORITY.into()).await?.item {
+        if let Some(item) = storage.get_latest(&AUTHORITY.into()).await?.item {
             let stored: Value = serde_json::from_slice(&item.value).unwrap_or_default();
             let (cert, key) = (fields::text(&stored, "/cert"), fields::text(&stored, "/key"));
             return Authority::from_pem(cert, key).map_err(unusable);
@@ -147,7 +128,7 @@ async fn authority(server: &Server) -> Result<Authority, Error> {
             puts: vec![(AUTHORITY.into(), value.into(), 0)],
             deletes: Vec::new(),
         };
-        if let Outcome::Committed(_) = server.storage.txn(txn).await? {
+        if let Outcome::Committed(_) = storage.txn(txn).await? {
             return Ok(made);
         }
     }

@@ -11,39 +11,21 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::availability::fetch;
-use super::{Registry, Service};
-use crate::respond::gzip_bytes;
-use crate::server::Server;
-
-/// Documents of one APIService.
-#[derive(Default)]
-pub(crate) struct Documents {
-    /// URLs of the v3 documents by path, such as `apis/GROUP/VERSION`; `None` if the server has no v3 documents.
-    v3: Option<BTreeMap<String, String>>,
-    v2: Arc<V2>,
-}
-
-/// The part of a v2 document that describes the group-version.
-#[derive(Default)]
-struct V2 {
-    document: Value,
-    /// ETag at the server.
-    etag: String,
-    hash: String,
-}
+use super::proxy::fetch;
+use super::registry::{Documents, Registry, Service, V2};
+use crate::gzip::gzip_bytes;
 
 /// Reads the documents of a server again. A document that can't be read stays as it was.
-pub(super) async fn update(server: &Server, service: &Service) {
-    let old = server.aggregation.openapi.lock().get(&service.name).cloned().unwrap_or_default();
-    let v3 = match fetch(server, service, "/openapi/v3", "").await {
+pub(super) async fn update(registry: &Registry, service: &Service) {
+    let old = registry.openapi.lock().get(&service.name).cloned().unwrap_or_default();
+    let v3 = match fetch(registry, service, "/openapi/v3", "").await {
         Ok(response) if response.status() == StatusCode::NOT_FOUND => None,
         Ok(response) if response.status() == StatusCode::OK => {
             Some(own_paths(service, &serde_json::from_slice(response.body()).unwrap_or_default()))
         }
         _ => old.v3.clone(),
     };
-    let v2 = match fetch(server, service, "/openapi/v2", &old.v2.etag).await {
+    let v2 = match fetch(registry, service, "/openapi/v2", &old.v2.etag).await {
         Ok(response) if response.status() == StatusCode::OK => {
             let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
             let whole = serde_json::from_slice(response.body()).unwrap_or_default();
@@ -55,7 +37,7 @@ pub(super) async fn update(server: &Server, service: &Service) {
         _ => old.v2.clone(),
     };
     let documents = Arc::new(Documents { v3, v2 });
-    server.aggregation.openapi.lock().insert(service.name.clone(), documents);
+    registry.openapi.lock().insert(service.name.clone(), documents);
 }
 
 /// Entries of a server's index that belong to the group and version of its APIService.

@@ -1,16 +1,19 @@
 //! Passes requests on to aggregated API servers, with the user's identity in headers.
 
 use api::status::Status;
-use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use std::time::Duration;
 use stdx::serve::Body;
 
-use super::Service;
-use crate::chain::Authenticated;
+use super::{Registry, Service};
+use crate::config::Config;
+use crate::forward::{Passed, pass};
 use crate::identity::UserInfo;
-use crate::server::Server;
-use crate::streaming::forward::{Passed, pass};
+use crate::request::Authenticated;
 
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Prefix of the identity headers; a client's own are removed.
 const PREFIX: &str = "x-remote-";
 /// Characters of the keys of extra attributes that headers can't hold.
@@ -18,7 +21,8 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 /// Passes a request on.
 pub(crate) async fn serve(
-    server: &Server,
+    registry: &Registry,
+    config: &Config,
     service: &Service,
     request: Authenticated,
 ) -> Result<Response<Body>, Status> {
@@ -26,16 +30,16 @@ pub(crate) async fn serve(
         tracing::debug!(service = service.name, %error, "aggregated API server unavailable");
         Status::new(503, "ServiceUnavailable", &format!("error trying to reach service: {error}"))
     };
-    let to = server.backends.open(server, &service.backend).await;
+    let to = registry.backends.open(&service.backend).await;
     let to = to.map_err(|error| unavailable(&error))?;
     let Authenticated { mut parts, body, user, .. } = request;
     identify(&mut parts.headers, &user);
     let target = parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned();
     let host = service.backend.authority();
     let response = pass(to, Passed { parts, body, target, host }).await?;
-    let redirects = response.status().is_redirection()
-        && response.headers().contains_key(http::header::LOCATION);
-    if redirects && server.config.reject_aggregated_redirects {
+    let redirects =
+        response.status().is_redirection() && response.headers().contains_key(header::LOCATION);
+    if redirects && config.reject_aggregated_redirects {
         let text = "the backend attempted to redirect this request, which is not permitted";
         return Err(Status::new(502, "", text));
     }
@@ -63,6 +67,31 @@ pub(crate) fn identify(headers: &mut HeaderMap, user: &UserInfo) {
     for (key, values) in &user.extra {
         let name = format!("extra-{}", utf8_percent_encode(key, ENCODED)).to_lowercase();
         values.iter().for_each(|value| add(&name, value));
+    }
+}
+
+/// Reads a document of an aggregated server, unless it still has the given ETag.
+pub(super) async fn fetch(
+    registry: &Registry,
+    service: &Service,
+    path: &str,
+    etag: &str,
+) -> Result<Response<Bytes>, String> {
+    let mut request = Request::get(path)
+        .header(header::ACCEPT, "application/json")
+        .body(Bytes::new())
+        .map_err(|error| error.to_string())?;
+    if let Ok(etag) = HeaderValue::from_str(etag)
+        && !etag.is_empty()
+    {
+        request.headers_mut().insert(header::IF_NONE_MATCH, etag);
+    }
+    let user = UserInfo::new("system:kube-aggregator", &[crate::identity::MASTERS]);
+    identify(request.headers_mut(), &user);
+    let called = registry.backends.call(&service.backend, request);
+    match tokio::time::timeout(FETCH_TIMEOUT, called).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err("context deadline exceeded".to_owned()),
     }
 }
 

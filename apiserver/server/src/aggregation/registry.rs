@@ -10,11 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-use super::GROUP;
-use super::openapi::Documents;
-use crate::backend::{Backend, Place};
-use crate::server::Server;
-use crate::storage::{Event, Item, follow, keys};
+use crate::backend::{Backend, Place, Pool};
+use crate::storage::{Event, Item, Shared, follow};
 
 /// Port of a service that names none.
 const DEFAULT_PORT: i64 = 443;
@@ -30,9 +27,27 @@ pub(crate) struct Service {
     pub priority: (i64, i64),
 }
 
-/// All such APIServices by name, and what their servers serve.
+/// OpenAPI documents of one APIService.
 #[derive(Default)]
+pub(super) struct Documents {
+    /// URLs of the v3 documents by path, such as `apis/GROUP/VERSION`; `None` if the server has no v3 documents.
+    pub v3: Option<BTreeMap<String, String>>,
+    pub v2: Arc<V2>,
+}
+
+/// The part of a v2 document that describes the group-version.
+#[derive(Default)]
+pub(super) struct V2 {
+    pub document: Value,
+    /// ETag at the server.
+    pub etag: String,
+    pub hash: String,
+}
+
+/// All such APIServices by name, and what their servers serve.
 pub(crate) struct Registry {
+    pub(super) storage: Shared,
+    pub(super) backends: Arc<Pool>,
     by_name: Mutex<BTreeMap<String, Arc<Service>>>,
     services: ArcSwap<Vec<Arc<Service>>>,
     /// Resource lists of the servers, by APIService.
@@ -43,14 +58,9 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// Follows the APIServices until shutdown.
-    pub(crate) fn start(server: &Arc<Server>) {
-        let prefix = keys::prefix(&keys::folder(GROUP, "apiservices"), None);
-        let (storage, shutdown) = (server.storage.clone(), server.shutdown.clone());
-        let following = follow::follow(storage, prefix, server.aggregation.clone(), shutdown);
-        stdx::task::spawn("api-services", following);
-        stdx::task::spawn("front-proxy", super::front_proxy::run(server.clone()));
-        stdx::task::spawn("api-service-availability", super::availability::run(server.clone()));
+    pub(crate) fn new(storage: Shared, backends: Arc<Pool>) -> Self {
+        let (by_name, services, resources, openapi, changed) = Default::default();
+        Self { storage, backends, by_name, services, resources, openapi, changed }
     }
 
     /// The APIService of a group-version.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::Path;
 
-use crate::access::Attributes;
+use crate::attributes::Attributes;
 use crate::configuration_file::{Kind, decode_lenient, strict_error};
 use crate::identity::UserInfo;
 

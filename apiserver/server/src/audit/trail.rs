@@ -12,9 +12,9 @@ use stdx::serve::Body;
 use super::event::{self, Event, ObjectReference, ResponseStatus};
 use super::policy::{Handling, Level, Stage};
 use super::{Audit, metrics};
-use crate::access::{Attributes, Verdict};
-use crate::chain::Incoming;
+use crate::attributes::Attributes;
 use crate::identity::UserInfo;
+use crate::request::Incoming;
 use crate::request_info::RequestInfo;
 
 tokio::task_local! {
@@ -235,9 +235,9 @@ pub(crate) fn annotate(key: impl Into<String>, value: impl Into<String>) {
 }
 
 /// Records the decision of the authorizers.
-pub(crate) fn authorized(verdict: &Verdict) {
-    annotate("authorization.k8s.io/decision", if verdict.allowed { "allow" } else { "forbid" });
-    annotate("authorization.k8s.io/reason", verdict.reason.as_str());
+pub(crate) fn authorized(is_allowed: bool, reason: &str) {
+    annotate("authorization.k8s.io/decision", if is_allowed { "allow" } else { "forbid" });
+    annotate("authorization.k8s.io/reason", reason);
 }
 
 /// Records the user that a request acts as.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::backend::{Record, Sink};
 use super::config::WebhookConfig;
-use crate::access::webhook::Webhook as Client;
+use crate::backend::webhook::Webhook as Client;
 
 /// Timeout of one attempt.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,22 +6,20 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
 use super::Io;
+use super::agents::{Agents, error_text};
 use crate::fields;
-use crate::server::Server;
-use crate::streaming::agents::Agents;
-use crate::streaming::forward::error_text;
 
 /// Name of the agent's protocol for a plain connection into a Pod.
 const PROTOCOL: &str = "trireme-pipe";
 
 /// Connects to a port of a Pod.
-pub(crate) async fn open(server: &Server, pod: &Value, port: u16) -> Result<Box<dyn Io>, Status> {
+pub(crate) async fn open(agents: &Agents, pod: &Value, port: u16) -> Result<Box<dyn Io>, Status> {
     let node = fields::text(pod, "/spec/nodeName");
     if node.is_empty() || fields::text(pod, "/status/podIP").is_empty() {
         return Err(Status::bad_request("address not allowed"));
     }
-    let address = Agents::address(server, node).await?;
-    let mut agent = Agents::connect(server, &address).await?;
+    let address = agents.address(node).await?;
+    let mut agent = agents.connect(&address).await?;
     let (namespace, name) =
         (fields::text(pod, "/metadata/namespace"), fields::text(pod, "/metadata/name"));
     let failed =

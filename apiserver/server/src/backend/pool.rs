@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 use stdx::serve::Body;
 use tokio_rustls::rustls::ClientConfig;
 
+use super::agents::Agents;
+use super::front_proxy::{FrontProxy, Identity};
 use super::{Backend, Error, handshake};
-use crate::aggregation::front_proxy::Identity;
-use crate::server::Server;
 
 /// Idle connections kept per backend.
 const MAX_IDLE: usize = 16;
@@ -23,8 +23,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 pub(crate) const MAX_RESPONSE: usize = 6 << 20;
 
 /// TLS settings and idle connections of all backends.
-#[derive(Default)]
 pub(crate) struct Pool {
+    pub agents: Agents,
+    pub front_proxy: FrontProxy,
     backends: Mutex<HashMap<Key, Connections>>,
 }
 
@@ -36,11 +37,11 @@ struct Key {
 }
 
 impl Key {
-    async fn new(server: &Server, backend: &Backend) -> Result<Self, Error> {
+    async fn new(front_proxy: &FrontProxy, backend: &Backend) -> Result<Self, Error> {
         let mut key = Self { backend: backend.clone(), identity: None };
         if backend.front_proxy {
             let missing = || Error::Tls("the front-proxy certificate is not issued yet".to_owned());
-            key.identity = Some(server.front_proxy.identity().await.ok_or_else(missing)?);
+            key.identity = Some(front_proxy.identity().await.ok_or_else(missing)?);
         }
         Ok(key)
     }
@@ -54,14 +55,18 @@ struct Connections {
 }
 
 impl Pool {
+    pub(crate) fn new(agents: Agents) -> Self {
+        Self { agents, front_proxy: FrontProxy::default(), backends: Mutex::default() }
+    }
+
     /// Sends a request with a body that can be repeated, and reads the whole response.
     pub(crate) async fn call(
         &self,
-        server: &Server,
+
         backend: &Backend,
         request: Request<Bytes>,
     ) -> Result<Response<Bytes>, Error> {
-        let key = Key::new(server, backend).await?;
+        let key = Key::new(&self.front_proxy, backend).await?;
         let (parts, body) = request.into_parts();
         let build = || {
             let mut request = Request::new(stdx::serve::full(body.clone()));
@@ -76,21 +81,17 @@ impl Pool {
                 return self.read(&key, connection, response).await;
             }
         }
-        let mut connection = self.connect(server, &key).await?;
+        let mut connection = self.connect(&key).await?;
         let response = connection.send_request(host(build(), backend)?).await?;
         self.read(&key, connection, response).await
     }
 
     /// Opens a connection of the caller's own.
-    pub(crate) async fn open(
-        &self,
-        server: &Server,
-        backend: &Backend,
-    ) -> Result<SendRequest<Body>, Error> {
-        self.connect(server, &Key::new(server, backend).await?).await
+    pub(crate) async fn open(&self, backend: &Backend) -> Result<SendRequest<Body>, Error> {
+        self.connect(&Key::new(&self.front_proxy, backend).await?).await
     }
 
-    async fn connect(&self, server: &Server, key: &Key) -> Result<SendRequest<Body>, Error> {
+    async fn connect(&self, key: &Key) -> Result<SendRequest<Body>, Error> {
         let known = self.backends.lock().get(key).map(|known| known.tls.clone());
         let tls = match known {
             Some(tls) => tls,
@@ -102,7 +103,7 @@ impl Pool {
                 tls
             }
         };
-        handshake(key.backend.connect(server, tls).await?).await
+        handshake(key.backend.connect(&self.agents, tls).await?).await
     }
 
     /// Takes an idle connection.

@@ -4,11 +4,11 @@ use api::status::Status;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 
+use super::agents::Agents;
 use super::{Error, Io, pipe, tcp};
 use crate::document;
 use crate::fields;
-use crate::server::Server;
-use crate::storage::{Range, keys};
+use crate::storage::{Range, Shared, keys};
 
 /// Label by which EndpointSlices name their Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -24,13 +24,13 @@ pub(crate) enum Endpoint {
 
 /// Connects to a ready endpoint of a Service, by the number of the Service's port.
 pub(crate) async fn connect(
-    server: &Server,
+    agents: &Agents,
     namespace: &str,
     name: &str,
     port: u16,
 ) -> Result<Box<dyn Io>, Error> {
     let unreadable = |status: Status| Error::Request(status.message);
-    let service = find(server, namespace, name).await.map_err(unreadable)?;
+    let service = find(&agents.storage, namespace, name).await.map_err(unreadable)?;
     let service = service.ok_or_else(|| Error::NoService(name.to_owned()))?;
     if fields::text(&service, "/spec/type") == "ExternalName" {
         return tcp(fields::text(&service, "/spec/externalName"), port).await;
@@ -40,11 +40,12 @@ pub(crate) async fn connect(
     let Some(wanted) = wanted.next() else {
         return Err(Error::NoPort { service: name.to_owned(), port });
     };
-    let endpoints = endpoints(server, namespace, name, fields::text(wanted, "/name")).await;
+    let endpoints =
+        endpoints(&agents.storage, namespace, name, fields::text(wanted, "/name")).await;
     let endpoints = endpoints.map_err(unreadable)?;
     let mut last = Error::NoEndpoints(name.to_owned());
     for endpoint in endpoints {
-        match open(server, namespace, &endpoint).await {
+        match open(agents, namespace, &endpoint).await {
             Ok((io, _)) => return Ok(io),
             Err(error) => last = error,
         }
@@ -54,7 +55,7 @@ pub(crate) async fn connect(
 
 /// Connects to an endpoint; returns its address as a `Host` header too.
 pub(crate) async fn open(
-    server: &Server,
+    agents: &Agents,
     namespace: &str,
     endpoint: &Endpoint,
 ) -> Result<(Box<dyn Io>, String), Error> {
@@ -68,11 +69,11 @@ pub(crate) async fn open(
         }
         Endpoint::Pod { name, port } => {
             let key = keys::object(&keys::folder("", "pods"), namespace, name);
-            let item = server.storage.get_expected(&key).await;
+            let item = agents.storage.get_expected(&key).await;
             let item = item.map_err(|error| Error::Request(error.to_string()))?;
             let pod = item.and_then(|item| document::decode(&item.value, item.revision).ok());
             let pod = pod.ok_or_else(|| Error::Request(format!("pod {name:?} not found")))?;
-            let piped = pipe::open(server, &pod, *port).await;
+            let piped = pipe::open(agents, &pod, *port).await;
             let io = piped.map_err(|status| match status.code {
                 400 => Error::NotAllowed,
                 _ => Error::Request(status.message),
@@ -97,19 +98,19 @@ fn is_global_unicast(ip: IpAddr) -> bool {
 
 /// A Service by its name.
 pub(crate) async fn find(
-    server: &Server,
+    storage: &Shared,
     namespace: &str,
     name: &str,
 ) -> Result<Option<Value>, Status> {
     let key = keys::object(&keys::folder("", "services"), namespace, name);
-    let Some(item) = server.storage.get_expected(&key).await? else { return Ok(None) };
+    let Some(item) = storage.get_expected(&key).await? else { return Ok(None) };
     let service = document::decode(&item.value, item.revision);
     service.map(Some).map_err(|error| Status::internal(&error.to_string()))
 }
 
 /// Ready endpoints of a Service's port, by the port's name; in random order.
 pub(crate) async fn endpoints(
-    server: &Server,
+    storage: &Shared,
     namespace: &str,
     service: &str,
     port: &str,
@@ -118,7 +119,7 @@ pub(crate) async fn endpoints(
     let start = keys::prefix(&folder, Some(namespace));
     let range = Range { end: keys::prefix_end(&start), start, ..Range::default() };
     let mut found = Vec::new();
-    for item in server.storage.range(range).await?.items {
+    for item in storage.range(range).await?.items {
         let Ok(slice) = document::decode(&item.value, item.revision) else { continue };
         let labels = slice.pointer("/metadata/labels");
         let of = labels.and_then(|labels| labels.get(SERVICE_NAME)).and_then(Value::as_str);

@@ -3,6 +3,7 @@
 use api::status::Status;
 use http::Method;
 
+use crate::error::no_such_resource;
 use crate::kind::Kind;
 use crate::request_info::{RequestInfo, Subresource, Verb};
 use crate::rest::not_allowed;
@@ -76,9 +77,4 @@ fn not_supported(kind: &Kind, verb: Verb) -> Status {
     let name = format!("{}.{}", resource.plural, resource.group);
     let message = format!("{} is not supported on resources of kind {name:?}", verb.as_str());
     Status::new(405, "MethodNotAllowed", &message).about(resource.group, resource.plural, "")
-}
-
-/// 404 for an unknown path in a served group.
-pub(crate) fn no_such_resource() -> Status {
-    Status::new(404, "NotFound", "the server could not find the requested resource")
 }

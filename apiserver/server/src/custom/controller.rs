@@ -9,18 +9,16 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Shutdown;
 
-use super::registry::{Entry, GROUP, PLURAL, has_condition};
+use super::registry::{Entry, GROUP, PLURAL, Registry, has_condition};
 use crate::document;
 use crate::fields;
-use crate::identity::MASTERS;
+use crate::kinds::CLEANUP_FINALIZER;
 use crate::managers;
 use crate::request_info::Subresource;
-use crate::server::Server;
 use crate::storage::{Compare, Outcome, Range, Txn, keys};
 
-/// Finalizer of a deleted definition whose objects may still be there.
-pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 /// Interval of attempts while objects with finalizers hold a definition.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Objects that are deleted between two reads of the definition.
@@ -29,18 +27,17 @@ const BATCH: usize = 500;
 const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// Runs until shutdown.
-pub(crate) async fn run(server: Arc<Server>) {
-    let mut changes = server.custom.changes();
-    let mut leading = server.storage.leading();
-    let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
-    let shutdown = server.shutdown.clone();
+pub(crate) async fn run(registry: Arc<Registry>, client: Client, shutdown: Shutdown) {
+    let mut changes = registry.changes();
+    let mut leading = registry.storage.leading();
     let mut settled = Settled::new();
     let mut failures = stdx::FailureLog::new("reconciliation of CustomResourceDefinitions");
     loop {
         changes.mark_unchanged();
         let leads = *leading.borrow_and_update();
-        let round =
-            async { if leads { settle(&server, &client, &mut settled).await } else { Ok(false) } };
+        let round = async {
+            if leads { settle(&registry, &client, &mut settled).await } else { Ok(false) }
+        };
         let again = match shutdown.guard(round).await {
             None => return,
             Some(Ok(again)) => {
@@ -70,11 +67,11 @@ type Settled = BTreeMap<String, i64>;
 
 /// Brings all definitions into their wanted state. Returns whether some need another pass without a change of theirs.
 async fn settle(
-    server: &Arc<Server>,
+    registry: &Registry,
     client: &Client,
     settled: &mut Settled,
 ) -> Result<bool, Status> {
-    let definitions = server.custom.definitions();
+    let definitions = registry.definitions();
     settled.retain(|name, _| definitions.contains_key(name));
     let mut summaries: BTreeMap<&str, Arc<Value>> =
         definitions.iter().map(|(name, entry)| (name.as_str(), entry.summary.clone())).collect();
@@ -91,10 +88,10 @@ async fn settle(
             summaries.insert(name, Arc::new(summary));
             let mut new = entry.object();
             fields::set(&mut new, "/status", status);
-            again |= !write(server, entry, name, Some(&mut new)).await?;
+            again |= !write(registry, entry, name, Some(&mut new)).await?;
         } else if is_cleaned_up(&entry.summary) {
             // Objects that can't be deleted must not hold up other definitions.
-            match clean_up(server, client, name, entry).await {
+            match clean_up(registry, client, name, entry).await {
                 Ok(is_pending) => again |= is_pending,
                 Err(status) => failure = Some(status),
             }
@@ -113,7 +110,7 @@ fn is_cleaned_up(definition: &Value) -> bool {
 
 /// Writes or removes a definition. Returns `false` if it has changed since it was read.
 async fn write(
-    server: &Server,
+    registry: &Registry,
     entry: &Entry,
     name: &str,
     new: Option<&mut Value>,
@@ -123,7 +120,7 @@ async fn write(
     let mut txn = Txn { compares, ..Txn::default() };
     match new {
         Some(new) => {
-            let kinds = server.kinds.load();
+            let kinds = registry.kinds.load();
             if let Some(kind) = kinds.get(GROUP, "v1", PLURAL) {
                 let old = entry.object();
                 managers::record(&kind, &Subresource::Status, Some(&old), new, "kube-apiserver");
@@ -132,13 +129,13 @@ async fn write(
         }
         None => txn.deletes.push(key),
     }
-    Ok(matches!(server.storage.txn(txn).await?, Outcome::Committed(_)))
+    Ok(matches!(registry.storage.txn(txn).await?, Outcome::Committed(_)))
 }
 
 /// Deletes the objects of a deleted definition; when none is left, the definition goes. Returns whether it has to be
 /// looked at again.
 async fn clean_up(
-    server: &Server,
+    registry: &Registry,
     client: &Client,
     name: &str,
     entry: &Entry,
@@ -148,17 +145,17 @@ async fn clean_up(
     let prefix = keys::prefix(&keys::folder(group, plural), None);
     let range =
         Range { end: keys::prefix_end(&prefix), start: prefix, limit: BATCH, ..Range::default() };
-    let page = server.storage.range(range).await?;
+    let page = registry.storage.range(range).await?;
     if page.items.is_empty() {
         let mut new = entry.object();
         let mut finalizers = fields::list(&new, "/metadata/finalizers").to_vec();
         finalizers.retain(|finalizer| finalizer != CLEANUP_FINALIZER);
         if finalizers.is_empty() {
-            return Ok(!write(server, entry, name, None).await?);
+            return Ok(!write(registry, entry, name, None).await?);
         }
         fields::set(&mut new, "/metadata/finalizers", finalizers);
         names::set_deletion(&mut new, &Deletion::Done, &api::meta::now_rfc3339());
-        return Ok(!write(server, entry, name, Some(&mut new)).await?);
+        return Ok(!write(registry, entry, name, Some(&mut new)).await?);
     }
     let version = entry.kinds().first().map_or("", |kind| kind.resource.version);
     let mut failure = None;

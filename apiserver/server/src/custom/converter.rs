@@ -8,14 +8,12 @@ use bytes::Bytes;
 use http::{Request, header};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backend::{Backend, Error};
-use crate::conversion::Converter;
+use crate::backend::{Backend, Error, Pool};
 use crate::document;
-use crate::kind::Kind;
-use crate::server::Server;
+use crate::kind::{Converter, Kind, custom};
 
 /// Timeout of a conversion webhook.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,7 +30,7 @@ pub(super) struct CustomConverter {
 
 /// Webhook that converts between versions.
 struct Webhook {
-    server: Weak<Server>,
+    backends: Arc<Pool>,
     /// Server and path, or what is wrong with the client configuration.
     client: Result<(Backend, String), String>,
     /// `v1` or `v1beta1`
@@ -42,7 +40,7 @@ struct Webhook {
 impl CustomConverter {
     /// Conversion as a definition asks for it. `since` is the revision of its last change.
     pub(crate) fn new(
-        server: &Weak<Server>,
+        backends: &Arc<Pool>,
         definition: &Arc<Definition>,
         object: &Value,
         since: i64,
@@ -56,7 +54,7 @@ impl CustomConverter {
                 .iter()
                 .find_map(|name| REVIEW_VERSIONS.iter().find(|version| *version == name));
             Webhook {
-                server: server.clone(),
+                backends: backends.clone(),
                 client: Backend::from_client_config(client).map_err(|error| error.to_string()),
                 review_version: version.unwrap_or(&REVIEW_VERSIONS[0]),
             }
@@ -116,7 +114,7 @@ impl Converter for CustomConverter {
             match self.definition.version(version) {
                 Some(version) => version.restore(object),
                 // Another replica has compiled a later definition, which has that version.
-                None if self.since < revision => return Err(super::definition_changed()),
+                None if self.since < revision => return Err(custom::definition_changed()),
                 None => {}
             }
         }
@@ -162,7 +160,6 @@ fn has_status(stored: &[u8]) -> bool {
 impl Webhook {
     /// Has objects converted, and checks that the response is for them.
     async fn convert(&self, objects: &[Value], wanted: &str) -> Result<Vec<Value>, String> {
-        let server = self.server.upgrade().ok_or("server is shutting down")?;
         let (backend, path) = self.client.as_ref().map_err(Clone::clone)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let api_version = format!("apiextensions.k8s.io/{}", self.review_version);
@@ -178,7 +175,7 @@ impl Webhook {
             .header(header::ACCEPT, "application/json, */*")
             .body(Bytes::from(review.to_string()))
             .map_err(|error| error.to_string())?;
-        let called = server.backends.call(&server, backend, request);
+        let called = self.backends.call(backend, request);
         let response = tokio::time::timeout(WEBHOOK_TIMEOUT, called).await;
         let response = response.unwrap_or(Err(Error::Timeout)).map_err(|error| failed(&error))?;
         if !response.status().is_success() {

@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::registry::Entry;
+use super::registry::{Entry, Registry};
 use crate::kind::{Kind, Kinds};
-use crate::server::Server;
 
 /// Versions of the groups that only definitions have, best first.
 pub(crate) fn groups(kinds: &Kinds) -> BTreeMap<&'static str, Vec<&'static str>> {
@@ -34,9 +33,11 @@ pub(crate) struct OpenApi {
 
 /// Hashes of the OpenAPI documents by group-version. A hash covers the revisions of the definitions, so that documents
 /// are only built when a client asks for them.
-pub(crate) fn openapi_hashes(server: &Server) -> BTreeMap<(&'static str, &'static str), String> {
+pub(crate) fn openapi_hashes(
+    registry: &Registry,
+) -> BTreeMap<(&'static str, &'static str), String> {
     let mut revisions: BTreeMap<(&'static str, &'static str), Vec<i64>> = BTreeMap::new();
-    for entry in server.custom.definitions().values() {
+    for entry in registry.definitions().values() {
         for kind in entry.kinds() {
             let key = (kind.resource.group, kind.resource.version);
             revisions.entry(key).or_default().push(entry.revision);
@@ -47,19 +48,19 @@ pub(crate) fn openapi_hashes(server: &Server) -> BTreeMap<(&'static str, &'stati
 }
 
 /// Builds the OpenAPI v3 document of a group-version; `None` if no definition has it.
-pub(crate) fn openapi(server: &Server, group: &str, version: &str) -> Option<OpenApi> {
-    let hash = openapi_hashes(server).remove(&(group, version))?;
-    let definitions = server.custom.definitions();
+pub(crate) fn openapi(registry: &Registry, group: &str, version: &str) -> Option<OpenApi> {
+    let hash = openapi_hashes(registry).remove(&(group, version))?;
+    let definitions = registry.definitions();
     let of_group =
         definitions.values().filter(|entry| fields::text(&entry.summary, "/spec/group") == group);
     let objects: Vec<Value> = of_group.map(Entry::object).collect();
     let document = api::schema::openapi::v3(&objects, group, version);
-    Some(OpenApi { gz: crate::respond::gzip_bytes(document.to_string().as_bytes())?, hash })
+    Some(OpenApi { gz: crate::gzip::gzip_bytes(document.to_string().as_bytes())?, hash })
 }
 
 /// The OpenAPI v2 document with the definitions of custom resources.
-pub(crate) fn openapi_v2(server: &Server) -> Option<(Value, String)> {
-    let definitions = server.custom.definitions();
+pub(crate) fn openapi_v2(registry: &Registry) -> Option<(Value, String)> {
+    let definitions = registry.definitions();
     let served = definitions.values().filter(|entry| !entry.kinds().is_empty());
     let mut revisions = Vec::new();
     let mut document = api::openapi::v2();
@@ -128,8 +129,12 @@ fn of_version<'k>(kinds: &'k Kinds, group: &str, version: &str) -> Vec<&'k Arc<K
     found
 }
 
-/// The aggregated form of `/apis`.
-pub(crate) fn aggregated(kinds: &Kinds) -> Value {
+/// The aggregated form of `/apis`, built at the first call.
+pub(crate) fn aggregated(kinds: &Kinds) -> &Value {
+    kinds.aggregated.get_or_init(|| build_aggregated(kinds))
+}
+
+fn build_aggregated(kinds: &Kinds) -> Value {
     let mut document = discovery::apis().clone();
     let custom = groups(kinds).into_iter().map(|(group, versions)| {
         let versions: Vec<Value> = versions

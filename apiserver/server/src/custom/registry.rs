@@ -3,20 +3,21 @@
 use api::facts::{Gvk, Resource, Subresource, intern, registry};
 use api::fields;
 use api::schema::{Definition, Pool, Version};
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
 use tokio::sync::watch;
 
 use super::converter::CustomConverter;
-use super::{CustomKind, strategy};
-use crate::kind::{Kind, Kinds};
-use crate::server::Server;
-use crate::storage::{Event, Item, follow, keys};
+use super::strategy;
+use crate::backend;
+use crate::kind::{Kind, Kinds, custom::CustomKind};
+use crate::storage::{Event, Item, Shared, follow, keys};
 
 /// API group of definitions.
 pub(crate) const GROUP: &str = "apiextensions.k8s.io";
@@ -27,6 +28,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All definitions.
 pub(crate) struct Registry {
+    pub(super) storage: Shared,
+    /// Served kinds, which the registry replaces.
+    pub(super) kinds: Arc<ArcSwap<Kinds>>,
+    /// Connections to conversion webhooks.
+    backends: Arc<backend::Pool>,
     state: Mutex<State>,
     /// Revision of the last change, for requests that wait for it.
     reached: watch::Sender<i64>,
@@ -51,29 +57,29 @@ pub(crate) struct Entry {
     kinds: Vec<Arc<Kind>>,
 }
 
-impl Default for Registry {
-    fn default() -> Self {
-        Self { state: Mutex::default(), reached: watch::Sender::new(0) }
-    }
-}
-
 impl Registry {
-    /// Follows the definitions until shutdown, and looks after them while this replica leads the store.
-    pub(crate) fn start(server: &Arc<Server>) {
+    pub(crate) fn new(
+        storage: Shared,
+        kinds: Arc<ArcSwap<Kinds>>,
+        backends: Arc<backend::Pool>,
+    ) -> Self {
+        Self { storage, kinds, backends, state: Mutex::default(), reached: watch::Sender::new(0) }
+    }
+
+    /// Follows the definitions until shutdown.
+    pub(super) fn follow(self: &Arc<Self>, shutdown: &Shutdown) {
         let prefix = keys::prefix(&keys::folder(GROUP, PLURAL), None);
-        let follower = Follower(Arc::downgrade(server));
-        let (storage, shutdown) = (server.storage.clone(), server.shutdown.clone());
-        let following = follow::follow(storage, prefix, follower, shutdown);
+        let following =
+            follow::follow(self.storage.clone(), prefix, self.clone(), shutdown.clone());
         stdx::task::spawn("custom-resources", following);
-        stdx::task::spawn("custom-resource-definitions", super::controller::run(server.clone()));
     }
 
     /// Waits until this replica serves a resource whose definition was committed before the call, or knows that it is
     /// not served. Returns at once when there is no such definition.
-    pub(crate) async fn catch_up(&self, server: &Server, group: &str, plural: &str) {
+    pub(crate) async fn catch_up(&self, group: &str, plural: &str) {
         let name = format!("{plural}.{group}");
         let key = keys::object(&keys::folder(GROUP, PLURAL), "", &name);
-        let found = server.storage.get_latest(&key).await;
+        let found = self.storage.get_latest(&key).await;
         let Some(latest) = found.ok().and_then(|found| found.item) else { return };
         let mut changes = self.reached.subscribe();
         let settled = || {
@@ -101,40 +107,35 @@ impl Registry {
 }
 
 /// Applies changes of the store to the registry, and the result to the served kinds.
-struct Follower(Weak<Server>);
-
-impl follow::Follower for Follower {
+impl follow::Follower for Arc<Registry> {
     fn replace(&self, items: Vec<Item>) {
-        let Some(server) = self.0.upgrade() else { return };
-        let mut state = server.custom.state.lock();
+        let mut state = self.state.lock();
         let mut before = std::mem::take(&mut state.by_name);
         for item in items {
             let name = name_of(&item.key);
             let known = before.remove(&name);
-            state.put(&self.0, &item.key, (&item.value, item.revision), known);
+            state.put(&self.backends, &item.key, (&item.value, item.revision), known);
         }
         before.into_values().for_each(|entry| entry.end());
     }
 
     fn change(&self, event: Event) {
-        let Some(server) = self.0.upgrade() else { return };
-        let mut state = server.custom.state.lock();
+        let mut state = self.state.lock();
         let known = state.by_name.remove(&name_of(&event.key));
         match &event.value {
-            Some(value) => state.put(&self.0, &event.key, (value, event.revision), known),
+            Some(value) => state.put(&self.backends, &event.key, (value, event.revision), known),
             None => known.iter().for_each(Entry::end),
         }
     }
 
     fn reached(&self, revision: i64, changed: bool) {
-        let Some(server) = self.0.upgrade() else { return };
         if changed {
-            let state = server.custom.state.lock();
+            let state = self.state.lock();
             let kinds = state.by_name.values().flat_map(|entry| entry.kinds.iter().cloned());
-            server.kinds.store(Arc::new(Kinds::with_custom(kinds)));
+            self.kinds.store(Arc::new(Kinds::with_custom(kinds)));
         }
         if changed {
-            server.custom.reached.send_replace(revision);
+            self.reached.send_replace(revision);
         }
     }
 }
@@ -147,7 +148,7 @@ impl State {
     /// Takes over a stored definition; `known` is what it was before.
     fn put(
         &mut self,
-        server: &Weak<Server>,
+        backends: &Arc<backend::Pool>,
         key: &Bytes,
         (value, revision): (&Bytes, i64),
         known: Option<Entry>,
@@ -165,7 +166,7 @@ impl State {
         // Objects that were stored since the schema changed need nothing when they are read.
         let since = known_spec.map_or(revision, |known| known.since);
         let kinds = if is_served(&object) {
-            self.compile(server, &object, ((key.clone(), revision), since), known.as_ref())
+            self.compile(backends, &object, ((key.clone(), revision), since), known.as_ref())
         } else {
             Vec::new()
         };
@@ -181,7 +182,7 @@ impl State {
     /// Compiles the served versions of a definition.
     fn compile(
         &mut self,
-        server: &Weak<Server>,
+        backends: &Arc<backend::Pool>,
         object: &Value,
         (source, since): ((Bytes, i64), i64),
         known: Option<&Entry>,
@@ -192,7 +193,7 @@ impl State {
             Some(custom) => custom.definition.clone(),
             None => Arc::new(Definition::compile(&mut self.pool, object)),
         };
-        let converter = Arc::new(CustomConverter::new(server, &definition, object, since));
+        let converter = Arc::new(CustomConverter::new(backends, &definition, object, since));
         let terminating = fields::has(object, "/metadata/deletionTimestamp");
         let versions = definition.versions.iter().enumerate().filter(|(_, version)| version.served);
         let kinds = versions.map(|(at, version)| {

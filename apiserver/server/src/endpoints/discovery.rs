@@ -7,8 +7,8 @@ use stdx::serve::{Body, empty, full};
 
 use super::{Request, unacceptable, unknown_path};
 use crate::aggregation;
-use crate::chain::no_such_resource;
 use crate::custom::documents;
+use crate::error::no_such_resource;
 use crate::negotiate::{Encoding, Form, Offer, Shape, not_acceptable, wishes};
 use crate::respond;
 use crate::rest;
@@ -46,7 +46,7 @@ pub(super) fn serve(request: &Request, parts: &[&str]) -> Response<Body> {
         let kinds = request.server.kinds.load();
         let document = match parts[0] {
             "api" => api::discovery::api(),
-            _ => kinds.aggregated_discovery(),
+            _ => documents::aggregated(&kinds),
         };
         let filtered = config.disables_any().then(|| config.filter(document.clone())).flatten();
         let document = filtered.as_ref().unwrap_or(document);

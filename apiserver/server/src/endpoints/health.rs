@@ -4,18 +4,11 @@
 //! server.
 
 use http::Response;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use stdx::serve::Body;
 
 use super::{Request, text, unknown_path};
-use crate::server::Server;
-
-/// Startup state of the server.
-#[derive(Debug, Default)]
-pub(crate) struct Health {
-    /// The bootstrap objects are written.
-    pub bootstrapped: AtomicBool,
-}
+use crate::state::ServerState;
 
 /// Condition that a check tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +87,7 @@ fn name(check: &Check) -> String {
 }
 
 /// Checks of `livez`, `readyz` or `healthz`.
-fn checks(server: &Server, path: &str) -> impl Iterator<Item = &'static Check> {
+fn checks(server: &ServerState, path: &str) -> impl Iterator<Item = &'static Check> {
     let ready = path == "readyz";
     let has_kms = path != "livez" && server.encryption.has_check();
     let all = CHECKS.iter().chain(std::iter::once(&SHUTDOWN));
@@ -151,7 +144,7 @@ pub(super) async fn serve(request: &Request, parts: &[&str]) -> Option<Response<
     Some(text(200, if verbose { format!("{lines}{path} check passed\n") } else { "ok".to_owned() }))
 }
 
-async fn examine(server: &Server, condition: Condition) -> Result<(), String> {
+async fn examine(server: &ServerState, condition: Condition) -> Result<(), String> {
     let holds = match condition {
         Condition::Running => true,
         Condition::Store | Condition::IntactStore => {
@@ -169,14 +162,14 @@ async fn examine(server: &Server, condition: Condition) -> Result<(), String> {
         }
         Condition::Encryption => return server.encryption.check().await,
         Condition::Synced => server.access.rbac.ready(),
-        Condition::Bootstrapped => server.health.bootstrapped.load(Ordering::Acquire),
+        Condition::Bootstrapped => server.bootstrapped.load(Ordering::Acquire),
         Condition::NotShuttingDown => !server.withdrawn.is_triggered(),
     };
     if holds { Ok(()) } else { Err("not finished".to_owned()) }
 }
 
 /// Paths of all checks.
-pub(super) fn paths(server: &Server) -> Vec<String> {
+pub(super) fn paths(server: &ServerState) -> Vec<String> {
     let mut paths = Vec::new();
     for path in ["healthz", "livez", "readyz"] {
         paths.push(format!("/{path}"));

@@ -19,13 +19,17 @@ use crate::negotiate::{Form, Offer, names_any_of};
 use crate::request_info::{RequestInfo, Verb};
 use crate::respond;
 use crate::rest;
-use crate::server::Server;
+use crate::state::ServerState;
 
 /// Media type of plain text, in Go's spelling.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Serves a path that is not a resource.
-pub(crate) async fn serve(server: Arc<Server>, head: Parts, info: RequestInfo) -> Response<Body> {
+pub(crate) async fn serve(
+    server: Arc<ServerState>,
+    head: Parts,
+    info: RequestInfo,
+) -> Response<Body> {
     let path = info.path.clone();
     let trimmed = path.trim_matches('/');
     let parts: Vec<&str> = trimmed.split('/').collect();
@@ -41,14 +45,14 @@ pub(crate) async fn serve(server: Arc<Server>, head: Parts, info: RequestInfo) -
         [".well-known", "openid-configuration"] => openid::configuration(&request),
         ["openid", "v1", "jwks"] => openid::jwks(&request),
         ["api" | "apis", ..] => discovery::serve(&request, &parts),
-        ["version", ..] => request.fail(&crate::chain::no_such_resource()),
+        ["version", ..] => request.fail(&crate::error::no_such_resource()),
         _ => debug::serve(&request, &path).unwrap_or_else(unknown_path),
     }
 }
 
 /// Request with its server.
 struct Request {
-    server: Arc<Server>,
+    server: Arc<ServerState>,
     head: Parts,
     info: RequestInfo,
 }

@@ -12,9 +12,10 @@ use stdx::serve::{Body, empty, full};
 use super::{Request, TEXT};
 use crate::aggregation;
 use crate::custom::documents;
+use crate::gzip::gzip_bytes;
 use crate::negotiate::wishes;
 use crate::respond;
-use crate::server::Server;
+use crate::state::ServerState;
 
 /// Media types of the v2 document as protobuf: in `Accept` and in the response.
 const V2_PROTOBUF: (&str, &str) = (
@@ -32,7 +33,7 @@ pub(super) fn serve(request: &Request, path: &str) -> Option<Response<Body>> {
     }
     if path == "/openapi/v3" {
         let mut index = api::openapi::v3_index();
-        for ((group, version), hash) in documents::openapi_hashes(&request.server) {
+        for ((group, version), hash) in documents::openapi_hashes(&request.server.custom) {
             let path = format!("apis/{group}/{version}");
             index["paths"][&path] = api::openapi::index_entry(&path, &hash);
         }
@@ -63,9 +64,9 @@ fn v2(request: &Request) -> Response<Body> {
 }
 
 /// The v2 document with the custom resources and those of aggregated servers, and its hash; `None` if there are none.
-fn merged_v2(server: &Server) -> Option<(Value, String)> {
+fn merged_v2(server: &ServerState) -> Option<(Value, String)> {
     let hashes = aggregation::openapi::v2_hashes(&server.aggregation);
-    let custom = documents::openapi_v2(server);
+    let custom = documents::openapi_v2(&server.custom);
     if hashes.is_empty() {
         return custom;
     }
@@ -86,7 +87,7 @@ fn compressed_v2(
         value.to_string().into_bytes()
     };
     let media = if protobuf { V2_PROTOBUF.1 } else { media };
-    match respond::gzip_bytes(&plain) {
+    match gzip_bytes(&plain) {
         Some(gz) => document(request, media, gz, hash, None),
         None => empty_response(500),
     }
@@ -125,7 +126,7 @@ fn v3(request: &Request, below: &str) -> Response<Body> {
 /// Document of a group-version of custom resources or of an aggregated server, such as `apis/example.com/v1`.
 fn custom_v3(request: &Request, below: &str) -> Option<(Bytes, String)> {
     let (group, version) = below.strip_prefix("apis/")?.split_once('/')?;
-    match documents::openapi(&request.server, group, version) {
+    match documents::openapi(&request.server.custom, group, version) {
         Some(found) => Some((found.gz, found.hash)),
         None => aggregation::openapi::converted(&request.server.aggregation, group, version),
     }

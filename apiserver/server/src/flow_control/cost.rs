@@ -4,8 +4,8 @@
 use parking_lot::Mutex;
 use std::collections::HashMap;
 
+use crate::answer::List;
 use crate::request_info::{RequestInfo, Verb};
-use crate::rest::List;
 
 const BYTES_PER_SEAT: usize = 100_000;
 const MAX_SEATS: usize = 100;

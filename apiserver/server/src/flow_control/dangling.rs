@@ -4,21 +4,23 @@ use client::{Client, Patch};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::Shutdown;
+use tokio::sync::watch;
 
 use super::FlowControl;
 use super::objects::Objects;
 use crate::fields;
-use crate::identity::MASTERS;
-use crate::server::Server;
 
 const FIELD_MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps the conditions up to date until shutdown.
-pub(super) async fn run(server: Arc<Server>, control: Arc<FlowControl>) {
-    let client = Client::local(server.local("system:apiserver", &[MASTERS]), "kube-apiserver");
-    let mut leading = server.storage.leading();
-    let shutdown = server.shutdown.clone();
+pub(super) async fn run(
+    control: Arc<FlowControl>,
+    client: Client,
+    mut leading: watch::Receiver<bool>,
+    shutdown: Shutdown,
+) {
     let mut failures = stdx::FailureLog::new("update of the conditions of FlowSchemas");
     loop {
         let leads = *leading.borrow_and_update();

@@ -25,10 +25,23 @@ mod storage;
 mod storagemigration;
 
 use api::facts::Gvk;
+use serde_json::Value;
 
+pub(crate) use self::apiextensions::custom_resource_definition::CLEANUP_FINALIZER;
+use crate::fields;
 use crate::strategy::{Plain, Rules, Strategy};
 
 /// The strategy of a built-in kind; the default rules for one without a row.
 pub(crate) fn strategy(gvk: Gvk<'_>) -> &'static dyn Strategy {
     api::row_of_kind(gvk).map_or(&Plain(Rules::DEFAULT), |row| api::built_in_kinds!(STRATEGY)[row])
+}
+
+/// Converts an object of a built-in kind.
+pub(crate) fn convert(object: Value, wanted: Gvk<'_>) -> Value {
+    match strategy(wanted).rules().convert {
+        Some(convert) if fields::text(&object, "/apiVersion") != wanted.api_version() => {
+            convert(object, wanted)
+        }
+        _ => object,
+    }
 }

@@ -7,11 +7,12 @@ use std::io;
 
 use super::list_body::ListBody;
 use super::{append_partial, complete_metadata, include, list_kind, metadata, row};
+use crate::answer::List;
+use crate::call::Call;
 use crate::document;
 use crate::kind::Kind;
 use crate::negotiate::{Form, Shape};
-use crate::rest::call::{Call, List};
-use crate::rest::watch::shared::Include;
+use crate::shared_events::Include;
 
 /// Whether [`body`] can encode a list; otherwise it needs all objects parsed at once.
 pub(super) fn applies(call: &Call, list: &List) -> bool {

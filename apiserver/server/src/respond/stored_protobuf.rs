@@ -1,44 +1,17 @@
 //! Protobuf of stored objects, encoded from their JSON text without a tree.
 
 use api::codec::{self, ListMessage, TypeMeta};
-use api::facts::{Ty, TypeId};
+use api::facts::Ty;
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
-use quick_cache::{Weighter, sync::Cache};
 
 use super::list_body::ListBody;
+use crate::answer::List;
 use crate::audit::{self, policy::Level};
+use crate::call::Call;
 use crate::document;
 use crate::kind::Kind;
 use crate::negotiate::{Encoding, Form, Shape};
-use crate::rest::call::{Call, List};
-
-/// Memory for the objects of earlier lists.
-const CACHE_BYTES: u64 = 64 << 20;
-/// Memory of an entry besides its message.
-const ENTRY_OVERHEAD_BYTES: u64 = 128;
-
-/// Type of the list, and key and revision of the stored object.
-type Key = (TypeId, Bytes, i64);
-
-/// Objects as items of lists. Most objects of a list haven't changed since the previous one.
-pub(crate) struct MessageCache(Cache<Key, Bytes, MessageBytes>);
-
-#[derive(Clone)]
-struct MessageBytes;
-
-impl Weighter<Key, Bytes> for MessageBytes {
-    fn weight(&self, (_, key, _): &Key, message: &Bytes) -> u64 {
-        (key.len() + message.len()) as u64 + ENTRY_OVERHEAD_BYTES
-    }
-}
-
-impl Default for MessageCache {
-    fn default() -> Self {
-        let entries = usize::try_from(CACHE_BYTES >> 12).unwrap_or_default();
-        Self(Cache::with_weighter(entries, CACHE_BYTES, MessageBytes))
-    }
-}
 
 /// Whether whole objects are to be encoded as protobuf, and no audit log needs them as JSON.
 fn applies(form: Form, kind: &Kind) -> bool {
@@ -65,7 +38,7 @@ pub(super) fn list_type(form: Form, kind: &Kind) -> Option<Ty<'_>> {
 
 /// Encodes a list with its envelope.
 pub(super) fn list(call: &Call, ty: Ty<'_>, list: &List) -> Result<ListBody, Status> {
-    let cache = &call.server.protobuf_cache.0;
+    let cache = &call.server.protobuf_cache;
     let mut message = ListMessage::new(ty, &super::metadata(list));
     let head = message.take();
     let mut json = BytesMut::new();

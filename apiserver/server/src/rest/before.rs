@@ -6,8 +6,10 @@ use rand::RngExt;
 use serde_json::Value;
 
 use super::Call;
+use super::admission;
 use crate::disabled_fields;
 use crate::fields;
+use crate::kind::Kind;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Generation};
 
@@ -85,9 +87,9 @@ pub(crate) fn generate_name(object: &mut Value) -> bool {
 }
 
 /// Prepares a new object by the rules of its kind.
-pub(crate) fn create(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
-    let rules = ctx.kind.strategy.rules();
-    if ctx.kind.has_status() && !rules.keeps_status {
+pub(crate) fn create(kind: &Kind, ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
+    let rules = kind.strategy.rules();
+    if kind.has_status() && !rules.keeps_status {
         fields::remove(object, "/status");
     }
     if !matches!(rules.generation, Generation::Never | Generation::SpecLater) {
@@ -97,13 +99,18 @@ pub(crate) fn create(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
     if !rules.pod_spec.is_empty() {
         disabled_fields::remove_from_pod(object, rules.pod_spec);
     }
-    ctx.kind.strategy.prepare_create(ctx, object);
-    canonical(ctx, object)
+    kind.strategy.prepare_create(ctx, object);
+    canonical(kind, object)
 }
 
 /// Prepares a changed object by the rules of its kind.
-pub(crate) fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(), Status> {
-    let rules = ctx.kind.strategy.rules();
+pub(crate) fn update(
+    kind: &Kind,
+    ctx: &Ctx<'_>,
+    object: &mut Value,
+    old: &Value,
+) -> Result<(), Status> {
+    let rules = kind.strategy.rules();
     for path in ["/metadata/creationTimestamp", "/metadata/namespace"] {
         fields::copy(object, old, path);
     }
@@ -112,23 +119,23 @@ pub(crate) fn update(ctx: &Ctx<'_>, object: &mut Value, old: &Value) -> Result<(
     if fields::text(object, "/metadata/uid").is_empty() {
         fields::copy(object, old, "/metadata/uid");
     }
-    reset(ctx, object, old);
+    reset(kind, ctx, object, old);
     let mut is_counted = false;
     if rules.counts_disabled_fields {
         let mut whole = object.clone();
-        canonical(ctx, &mut whole)?;
+        canonical(kind, &mut whole)?;
         is_counted = counts(rules.generation, &whole, old);
     }
     disabled_fields::remove(rules.disabled_fields, object);
     if !rules.pod_spec.is_empty() {
         disabled_fields::remove_from_pod(object, rules.pod_spec);
     }
-    ctx.kind.strategy.prepare_update(ctx, object, old);
-    canonical(ctx, object)?;
+    kind.strategy.prepare_update(ctx, object, old);
+    canonical(kind, object)?;
     if *ctx.subresource == Subresource::Status {
         return Ok(());
     }
-    let form = |object| ctx.kind.strategy.validated_form(object);
+    let form = |object| kind.strategy.validated_form(object);
     is_counted |= match form(&*object).zip(form(old)) {
         Some(((_, new), (_, old))) => counts(rules.generation, &new, &old),
         None => counts(rules.generation, object, old),
@@ -152,8 +159,8 @@ fn keep_deletion(object: &mut Value, old: &Value) {
 }
 
 /// Restores the fields that the written subresource does not cover.
-fn reset(ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
-    if !ctx.kind.has_status() {
+fn reset(kind: &Kind, ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
+    if !kind.has_status() {
         return;
     }
     if *ctx.subresource != Subresource::Status {
@@ -169,7 +176,7 @@ fn reset(ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
             new.entry(key).or_insert_with(|| value.clone());
         }
     }
-    let rules = ctx.kind.strategy.rules();
+    let rules = kind.strategy.rules();
     if rules.status_reset_fields == api::patch::ResetFields::AllButStatus {
         for key in rules.status_kept_metadata {
             fields::copy(object, old, &format!("/metadata/{key}"));
@@ -202,14 +209,14 @@ fn counts(generation: Generation, new: &Value, old: &Value) -> bool {
 }
 
 /// Converts an object to its canonical stored form.
-pub(crate) fn canonical(ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
-    if ctx.kind.custom.is_some() {
+pub(crate) fn canonical(kind: &Kind, object: &mut Value) -> Result<(), Status> {
+    if kind.custom.is_some() {
         return Ok(());
     }
-    let value = codec::canonicalize(ctx.kind.ty(), object.take());
+    let value = codec::canonicalize(kind.ty(), object.take());
     *object = value.map_err(|error| Status::internal(&error.to_string()))?;
     if let Some(map) = object.as_object_mut() {
-        let gvk = ctx.gvk();
+        let gvk = kind.gvk();
         map.insert("apiVersion".into(), gvk.api_version().into());
         map.insert("kind".into(), gvk.kind.into());
     }
@@ -223,8 +230,8 @@ pub(crate) async fn validate(
     new: &Value,
     old: Option<&Value>,
 ) -> Result<(), Status> {
-    let forbidden = ctx.kind.strategy.validate_in_cluster(ctx, new, old).await?;
-    let form = |object: &Value| ctx.kind.strategy.validated_form(object);
+    let forbidden = call.kind.strategy.validate_in_cluster(ctx, new, old).await?;
+    let form = |object: &Value| call.kind.strategy.validated_form(object);
     let namespaced = call.kind.resource.namespaced;
     let is_status = *ctx.subresource == Subresource::Status;
     let mut errors: Vec<FieldError> = match (old, form(new)) {
@@ -236,7 +243,7 @@ pub(crate) async fn validate(
         }
         (Some(old), None) => api::validation::object_update(ctx.gvk(), new, old, is_status),
     };
-    if let Some(custom) = &ctx.kind.custom {
+    if let Some(custom) = &call.kind.custom {
         if old.is_some() {
             // Upstream validates changes of metadata twice.
             errors.extend(errors.clone());
@@ -251,13 +258,13 @@ pub(crate) async fn validate(
         findings.warnings.into_iter().for_each(|warning| call.warn(warning));
     }
     errors.extend(super::empty_lists::validate(call, ctx, new));
-    errors.extend(ctx.kind.strategy.validate(ctx, new, old));
+    errors.extend(call.kind.strategy.validate(ctx, new, old));
     errors.splice(..0, forbidden);
     if errors.is_empty() {
         let advice = match ctx.subresource {
             Subresource::None | Subresource::Scale => {
                 let mut advice = api::warnings::object(ctx.gvk(), new, old);
-                advice.extend(ctx.kind.strategy.warnings(ctx, new, old));
+                advice.extend(call.kind.strategy.warnings(ctx, new, old));
                 advice
             }
             Subresource::Status => api::warnings::status(ctx.gvk(), new),
@@ -267,10 +274,15 @@ pub(crate) async fn validate(
         return Ok(());
     }
     super::empty_lists::show(call, &mut errors);
-    let resource = &ctx.kind.resource;
+    let resource = &call.kind.resource;
     let name = fields::text(new, "/metadata/name");
-    let group = ctx.kind.strategy.rules().group_in_errors.unwrap_or(resource.group);
+    let group = call.kind.strategy.rules().group_in_errors.unwrap_or(resource.group);
     Err(Status::invalid(group, resource.kind, name, errors))
+}
+
+/// Whether a write may keep its managed fields [apart](crate::managers), unless the client has sent some.
+pub(crate) fn may_be_apart(call: &Call, dry_run: bool) -> bool {
+    !dry_run && call.kind.converter.is_none() && !admission::has_extensions(call)
 }
 
 #[cfg(test)]

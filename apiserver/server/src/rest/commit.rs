@@ -7,9 +7,10 @@ use serde_json::Value;
 use super::Call;
 use crate::admission::{self, Review};
 use crate::conversion;
-use crate::custom::{self, CustomKind};
 use crate::document;
 use crate::fence;
+use crate::kind::Kind;
+use crate::kind::custom::{self, CustomKind};
 use crate::storage::{Compare, Item, Outcome, Txn};
 use crate::strategy::{Change, Ctx};
 
@@ -64,27 +65,27 @@ pub(crate) async fn commit(
     let conditions = Conditions {
         object: Compare::Revision(key.clone(), revision),
         fence: fence::compare(&call.headers)?,
-        definition: ctx.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard),
+        definition: call.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard),
     };
     // First, because the history of the first written key resolves a lost response.
     txn.compares.insert(0, conditions.object.clone());
     txn.compares.extend(conditions.fence.iter().chain(&conditions.definition).cloned());
     let change = Change { new: new.as_deref_mut(), old, txn: &mut txn };
-    ctx.kind.strategy.effects(ctx, change).await?;
+    call.kind.strategy.effects(ctx, change).await?;
     let mut value = None;
     if let Some(object) = new.as_deref_mut() {
-        let bytes = encode(ctx, object, entries).await?;
+        let bytes = encode(&call.kind, object, entries).await?;
         if item.is_some_and(|item| item.value == bytes) && !storage.is_stale(&key).await? {
             return Ok(Committed::Stored { revision, value: None });
         }
         txn.puts.push((key.clone(), bytes.clone(), store_lease(call, ctx, item).await?));
-        value = Some(bytes).filter(|_| ctx.kind.converter.is_none());
+        value = Some(bytes).filter(|_| call.kind.converter.is_none());
     } else {
         txn.deletes.push(key.clone());
     }
     // Last, so that no webhook is called while other writes wait for their turn.
     let mut charge = match review.zip(new.as_deref()) {
-        Some((review, new)) => admission::charge(review, new).await?,
+        Some((review, new)) => admission::charge(&call.server.quota_turns, review, new).await?,
         None => None,
     };
     if ctx.dry_run {
@@ -154,15 +155,15 @@ fn failed<'t>(txn: &'t Txn, current: &[Option<Item>]) -> Vec<&'t Compare> {
 }
 
 /// Stored bytes of an object, in the version that its kind is stored in. The object becomes what a read returns.
-async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Result<Bytes, Status> {
-    if let Some(converter) = &ctx.kind.converter
-        && let Some(stored) = converter.to_storage(ctx.kind, object).await?
+async fn encode(kind: &Kind, object: &mut Value, entries: Option<&str>) -> Result<Bytes, Status> {
+    if let Some(converter) = &kind.converter
+        && let Some(stored) = converter.to_storage(kind, object).await?
     {
         let bytes = document::encode(&stored);
-        *object = conversion::object_to(ctx.kind, stored).await?;
+        *object = conversion::object_to(kind, stored).await?;
         return Ok(bytes);
     }
-    let Some(custom) = &ctx.kind.custom else {
+    let Some(custom) = &kind.custom else {
         return Ok(document::encode_managed(object, entries));
     };
     // Prunes, which server-side apply hasn't done.
@@ -177,7 +178,7 @@ async fn encode(ctx: &Ctx<'_>, object: &mut Value, entries: Option<&str>) -> Res
 /// Store lease of an object: kinds with a TTL get one at creation and keep it.
 async fn store_lease(call: &Call, ctx: &Ctx<'_>, old: Option<&Item>) -> Result<i64, Status> {
     match i64::from(call.server.config.event_ttl_seconds) {
-        seconds @ 1.. if ctx.kind.strategy.rules().expires && old.is_none() && !ctx.dry_run => {
+        seconds @ 1.. if call.kind.strategy.rules().expires && old.is_none() && !ctx.dry_run => {
             Ok(call.server.storage.lease(seconds).await?)
         }
         _ => Ok(old.map_or(0, |item| item.lease)),

@@ -6,8 +6,8 @@ use serde_json::Value;
 use super::attempts::Attempts;
 use super::commit::{self, Committed, With, Write};
 use super::write_options::{self, WriteOptions};
-use super::{Answer, Call, before, input};
-use crate::admission::{self, Operation, Review};
+use super::{Answer, Call, admission, before, input};
+use crate::admission::Operation;
 use crate::document;
 use crate::fields;
 use crate::managers;
@@ -51,7 +51,7 @@ pub(crate) async fn run(
     // Further attempts start from the body again, unless that would call webhooks twice.
     let admitted = (!is_repeatable).then(|| encode_unmanaged(&mut object)).transpose()?;
     let mut last = None;
-    let review = Review::new(call, Operation::Create, None, ctx.dry_run);
+    let review = admission::review(call, Operation::Create, None, ctx.dry_run);
     let mut attempts = Attempts::of(call);
     while attempts.next().await {
         if attempts.is_retry() {
@@ -153,18 +153,19 @@ async fn admit(
     let mut entries = None;
     match manager {
         Some(manager)
-            if managers::may_be_apart(call, ctx.dry_run)
-                && !managers::has_managed_fields(object) =>
+            if before::may_be_apart(call, ctx.dry_run) && !managers::has_managed_fields(object) =>
         {
-            entries = managers::of_created(ctx, object, manager);
+            entries = managers::of_created(&call.kind, ctx.subresource, object, manager);
         }
-        Some(manager) => managers::updated(ctx, None, object, manager).await,
+        Some(manager) => {
+            managers::updated(&call.kind, ctx.subresource, None, object, manager).await
+        }
         None => {}
     }
     admission::mutate(call, Operation::Create, Some(object), None, ctx.dry_run).await?;
     // After admission, so that no webhook or policy chooses the uid.
     before::fill_metadata(object);
-    ctx.kind.strategy.warnings_before_create(object).into_iter().for_each(|text| call.warn(text));
+    call.kind.strategy.warnings_before_create(object).into_iter().for_each(|text| call.warn(text));
     Ok(entries)
 }
 
@@ -178,9 +179,9 @@ async fn admit_again(call: &Call, ctx: &Ctx<'_>, options: &WriteOptions) -> Resu
 
 /// Runs the kind's strategy, validation and validating admission.
 async fn validate(call: &Call, ctx: &Ctx<'_>, object: &mut Value) -> Result<(), Status> {
-    before::create(ctx, object)?;
+    before::create(&call.kind, ctx, object)?;
     before::validate(call, ctx, object, None).await?;
-    ctx.kind.strategy.complete(object);
+    call.kind.strategy.complete(object);
     admission::validate(call, Operation::Create, Some(object), None, ctx.dry_run).await
 }
 

@@ -9,10 +9,10 @@ use super::attempts::Attempts;
 use super::commit::{self, Committed, With, Write};
 use super::delete_options::DeleteOptions;
 use super::update::conflict;
-use super::{Answer, Call, Payload, input};
-use crate::admission::{self, Operation};
+use super::{Answer, Call, Payload, admission, input};
 use crate::document;
 use crate::fields;
+use crate::kind::Kind;
 use crate::negotiate::content_type;
 use crate::storage::{Item, Txn};
 use crate::strategy::{Ctx, Propagation};
@@ -73,7 +73,7 @@ pub(crate) fn options(call: &Call) -> Result<DeleteOptions, Status> {
 }
 
 /// Reads DeleteOptions from the body, or from the query if there is none.
-pub(crate) fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
+fn read_options(call: &Call) -> Result<DeleteOptions, Status> {
     if call.body.is_empty() {
         DeleteOptions::from_query(&call.info.query)
     } else {
@@ -138,11 +138,9 @@ pub(crate) async fn remove(
         }
         // Again after a conflict: the other write may have protected the object.
         if marked.is_none() {
-            let dry_run = ctx.dry_run;
-            admission::mutate(call, Operation::Delete, None, Some(&old), dry_run).await?;
-            admission::validate(call, Operation::Delete, None, Some(&old), dry_run).await?;
+            admission::delete(call, &old, &options).await?;
         }
-        ctx.kind.strategy.check_delete(&ctx, &old)?;
+        call.kind.strategy.check_delete(&ctx, &old)?;
         let attempt = Attempt { item: &item, old: &old, base: &old, options: &options, with: None };
         match self::attempt(call, &ctx, attempt).await? {
             Attempted::Deleted(deleted) => return Ok(deleted),
@@ -204,11 +202,11 @@ pub(crate) async fn attempt(
     attempt: Attempt<'_>,
 ) -> Result<Attempted, Status> {
     let Attempt { item, old, base, options, with } = attempt;
-    let (mut new, mut changed) = mark(ctx, base, options);
+    let (mut new, mut changed) = mark(&call.kind, base, options);
     changed |= base != old;
-    let goes = goes_now(ctx, &new, old);
+    let goes = goes_now(&call.kind, &new, old);
     // Objects with a grace period are marked before they are removed, so that watchers see both.
-    let graceful = ctx.kind.strategy.grace(old, options.grace).is_some();
+    let graceful = call.kind.strategy.grace(old, options.grace).is_some();
     let cut = goes && graceful && changed && !ctx.dry_run;
     let gone = goes && !cut;
     if !gone && !changed {
@@ -233,8 +231,8 @@ pub(crate) async fn attempt(
 }
 
 /// Marks an object for deletion. Returns it and whether it has changed.
-fn mark(ctx: &Ctx<'_>, old: &Value, options: &DeleteOptions) -> (Value, bool) {
-    let strategy = ctx.kind.strategy;
+fn mark(kind: &Kind, old: &Value, options: &DeleteOptions) -> (Value, bool) {
+    let strategy = kind.strategy;
     let mut new = old.clone();
     // During a grace period only a shorter one changes anything (`rest.BeforeDelete`).
     let running = fields::integer(old, "/metadata/deletionGracePeriodSeconds").unwrap_or(0);
@@ -245,7 +243,7 @@ fn mark(ctx: &Ctx<'_>, old: &Value, options: &DeleteOptions) -> (Value, bool) {
     if running > 0 && shorter.is_none() {
         return (new, false);
     }
-    set_policy(ctx, &mut new, options);
+    set_policy(kind, &mut new, options);
     let grace = strategy.grace(old, options.grace);
     let marked = fields::has(old, "/metadata/deletionTimestamp");
     if marked {
@@ -287,8 +285,8 @@ fn shorten(new: &mut Value, running: i64, grace: i64) {
     fields::set(new, "/metadata/deletionGracePeriodSeconds", grace);
 }
 
-fn goes_now(ctx: &Ctx<'_>, new: &Value, old: &Value) -> bool {
-    let strategy = ctx.kind.strategy;
+fn goes_now(kind: &Kind, new: &Value, old: &Value) -> bool {
+    let strategy = kind.strategy;
     if strategy.is_marked_first() && !fields::has(old, "/metadata/deletionTimestamp") {
         return false;
     }
@@ -303,9 +301,9 @@ fn ending(seconds: i64) -> String {
 }
 
 /// Sets the garbage collector's finalizers by the propagation policy.
-fn set_policy(ctx: &Ctx<'_>, object: &mut Value, options: &DeleteOptions) {
+fn set_policy(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
     let has = |name: &str| fields::texts(object, "/metadata/finalizers").contains(&name);
-    let propagation = ctx.kind.strategy.rules().propagation;
+    let propagation = kind.strategy.rules().propagation;
     let is_marked = fields::has(object, "/metadata/deletionTimestamp");
     if propagation == Propagation::Ignored || propagation == Propagation::AfterMarking && !is_marked
     {

@@ -35,8 +35,8 @@ pub(super) fn validate(call: &Call, ctx: &Ctx<'_>, object: &Value) -> Vec<FieldE
     }
     let errors = |object| {
         let mut errors =
-            api::validation::object_create(ctx.gvk(), ctx.kind.resource.namespaced, object);
-        errors.extend(ctx.kind.strategy.validate(ctx, object, None));
+            api::validation::object_create(ctx.gvk(), call.kind.resource.namespaced, object);
+        errors.extend(call.kind.strategy.validate(ctx, object, None));
         errors
     };
     let known = errors(object);

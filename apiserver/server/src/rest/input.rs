@@ -3,13 +3,13 @@
 use api::codec::{self, ContentType, Strictness, TypeMeta};
 use api::facts::{Gvk, Ty};
 use api::schema::Version;
-use api::status::{Details, FieldError, Status};
+use api::status::{Details, Status};
 use serde_json::Value;
 
 use super::Call;
 use crate::audit;
 use crate::fields;
-use crate::kind::Kind;
+use crate::kind::{Kind, settle};
 use crate::negotiate::content_type;
 use crate::request_info::Subresource;
 
@@ -28,46 +28,6 @@ pub(crate) fn object(call: &Call, strictness: Strictness) -> Result<Value, Statu
     settle(&mut object, kind)?;
     audit::request(&object);
     Ok(object)
-}
-
-/// Sets apiVersion, kind and defaults of a decoded or patched object.
-pub(crate) fn settle(object: &mut Value, kind: &Kind) -> Result<(), Status> {
-    let gvk = kind.gvk();
-    if !kind.is_built_in() {
-        check_type(object, kind)?;
-    }
-    if let Some(map) = object.as_object_mut() {
-        map.insert("apiVersion".into(), gvk.api_version().into());
-        map.insert("kind".into(), gvk.kind.into());
-    }
-    if !object.get("metadata").is_some_and(Value::is_object) {
-        fields::set(object, "/metadata", serde_json::json!({}));
-    }
-    match &kind.custom {
-        Some(custom) => custom.version().set_defaults(object)?,
-        None => api::defaults::apply(gvk, object),
-    }
-    kind.strategy.normalize(object);
-    Ok(())
-}
-
-/// Rejects a custom object of another type.
-fn check_type(object: &Value, kind: &Kind) -> Result<(), Status> {
-    let (api_version, name) = (fields::text(object, "/apiVersion"), fields::text(object, "/kind"));
-    let wanted = kind.resource.api_version();
-    let mut errors = Vec::new();
-    for (field, given, wanted) in
-        [("kind", name, kind.resource.kind), ("apiVersion", api_version, wanted.as_str())]
-    {
-        if !given.is_empty() && given != wanted {
-            errors.push(FieldError::invalid(field, given, &format!("must be {wanted}")));
-        }
-    }
-    if errors.is_empty() {
-        return Ok(());
-    }
-    let (group, _) = api::facts::split_api_version(api_version);
-    Err(Status::invalid(group, name, fields::text(object, "/metadata/name"), errors))
 }
 
 /// Decodes the body as a custom object.

@@ -15,7 +15,7 @@ use super::write_options::{self, WriteOptions};
 use super::{Answer, Call, create, input};
 use crate::conversion::Versions;
 use crate::fields;
-use crate::kind::Kind;
+use crate::kind::{Kind, settle};
 use crate::request_info::Subresource;
 
 /// Parsed patch.
@@ -270,7 +270,7 @@ impl Patcher<'_> {
 
     fn settle(&self, new: &mut Value) -> Result<(), Status> {
         let entries = fields::remove(new, "/metadata/managedFields");
-        input::settle(new, self.kind)?;
+        settle(new, self.kind)?;
         if let Some(entries) = entries {
             fields::set(new, "/metadata/managedFields", entries);
         }
@@ -483,8 +483,8 @@ fn unversioned(document: &Value) -> codec::Decoded {
 }
 
 /// Permission that creation by server-side apply needs.
-fn creation(call: &Call) -> crate::access::Attributes<'_> {
-    let mut wanted = crate::access::Attributes::of(&call.info);
+fn creation(call: &Call) -> crate::attributes::Attributes<'_> {
+    let mut wanted = crate::attributes::Attributes::of(&call.info);
     wanted.verb = "create";
     wanted
 }

@@ -9,8 +9,8 @@ use api::status::Status;
 use serde_json::Value;
 
 use super::write_options::{self, WriteOptions};
-use super::{Answer, Call, before, input, not_allowed};
-use crate::admission::{self, Operation};
+use super::{Answer, Call, admission, before, input, not_allowed};
+use crate::admission::Operation;
 use crate::fields;
 use crate::managers;
 
@@ -27,7 +27,7 @@ pub(crate) async fn create(call: &Call) -> Result<Answer, Status> {
     let manager = options.manager_or(call.user_agent());
     let kind = call.kind.resource.kind;
     if kind != "SelfSubjectReview" {
-        managers::updated(&call.ctx(options.dry_run), None, &mut review, &manager).await;
+        managers::updated(&call.kind, &call.info.subresource, None, &mut review, &manager).await;
     }
     admission::validate(call, Operation::Create, Some(&review), None, options.dry_run).await?;
     let review = match kind {

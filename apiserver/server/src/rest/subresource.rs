@@ -10,27 +10,11 @@ mod scale;
 mod token;
 
 use api::status::Status;
-use http::Response;
-use std::sync::Arc;
-use stdx::serve::Body;
 
 use super::{Answer, Call, Payload, get, not_allowed, patch, update};
-use crate::chain::Authenticated;
-use crate::kind::Kind;
-use crate::request_info::{RequestInfo, Subresource, Verb};
-use crate::server::Server;
-use crate::streaming;
+use crate::request_info::{Subresource, Verb};
 
 pub(crate) use self::binding::bindings;
-
-pub(crate) async fn stream(
-    server: Arc<Server>,
-    request: Authenticated,
-    info: RequestInfo,
-    kind: Arc<Kind>,
-) -> Result<Response<Body>, Status> {
-    streaming::serve(server, request, info, kind).await
-}
 
 pub(crate) async fn serve(call: &Call) -> Result<Answer, Status> {
     match (&call.info.subresource, call.info.verb) {

@@ -7,9 +7,9 @@ use serde_json::Value;
 use super::attempts::Attempts;
 use super::commit::{self, Committed, With, Write};
 use super::write_options::{self, WriteOptions};
-use super::{Answer, Call, before, create, input, scaled};
-use crate::access::Attributes;
-use crate::admission::{self, Operation, Review};
+use super::{Answer, Call, admission, before, create, input, scaled};
+use crate::admission::Operation;
+use crate::attributes::Attributes;
 use crate::conversion::Versions;
 use crate::document;
 use crate::fields;
@@ -132,7 +132,7 @@ pub(crate) async fn run(
         let item = item.ok_or_else(|| call.not_found())?;
         let is_apart = transform.leaves_managed_fields(ctx.subresource)
             && *ctx.subresource != Subresource::Scale
-            && managers::may_be_apart(call, ctx.dry_run);
+            && before::may_be_apart(call, ctx.dry_run);
         let (object, entries) = match is_apart {
             true => {
                 call.decode_unmanaged(&item).map(|(object, text)| (object, Entries::Apart(text)))?
@@ -179,10 +179,11 @@ async fn change(
         let is_fresh = matches!(check_revision(&new, old, transform)?, Fresh::Yes);
         return Ok(is_fresh.then_some((new, None)));
     }
-    let mut new = match Versions::run(ctx.kind, |versions| transform.apply(old, versions)).await? {
+    let mut new = match Versions::run(&call.kind, |versions| transform.apply(old, versions)).await?
+    {
         // An error may quote the whole object.
         Err(_) if current.entries != Entries::InObject => {
-            transform.apply(&call.decode(current.item).await?, &Versions::new(ctx.kind))?
+            transform.apply(&call.decode(current.item).await?, &Versions::new(&call.kind))?
         }
         new => new?,
     };
@@ -196,10 +197,11 @@ async fn change(
     let mut entries = None;
     match (transform.manager(), current.entries) {
         (Some(manager), Entries::Apart(before)) => {
-            entries = managers::of_changed(ctx, (old, before), &mut new, manager);
+            entries =
+                managers::of_changed(&call.kind, ctx.subresource, (old, before), &mut new, manager);
         }
         (Some(manager), Entries::InObject) => {
-            managers::updated(ctx, Some(old), &mut new, manager).await;
+            managers::updated(&call.kind, ctx.subresource, Some(old), &mut new, manager).await;
         }
         (None, _) => managers::keep_times(&mut new, old),
     }
@@ -252,20 +254,20 @@ async fn once(
         admission::mutate(call, Operation::Update, Some(&mut new), Some(old), dry_run).await?;
     }
     before::unique_owners(call, &mut new, true);
-    before::update(ctx, &mut new, old)?;
+    before::update(&call.kind, ctx, &mut new, old)?;
     before::validate(call, ctx, &new, Some(old)).await?;
-    ctx.kind.strategy.complete(&mut new);
+    call.kind.strategy.complete(&mut new);
     if !dry_run {
         // Only responses to dry runs have it.
         fields::remove(&mut new, "/metadata/selfLink");
     }
     document::set_revision(&mut new, item.revision);
     admit(call, &new, old, dry_run).await?;
-    let review = Review::new(call, Operation::Update, Some(old), dry_run);
+    let review = admission::review(call, Operation::Update, Some(old), dry_run);
 
-    let gone = goes(ctx, &new);
+    let gone = goes(&call.kind, &new);
     let is_same = !gone && same(&new, old) && same_texts(entries, current.entries);
-    if is_same && !ctx.kind.is_built_in() {
+    if is_same && !call.kind.is_built_in() {
         // The stored bytes decide: they may be in an earlier storage version, or lack defaults.
         fields::copy(&mut new, old, "/metadata/managedFields");
     } else if is_same && !call.server.storage.is_stale(key).await? {
@@ -295,12 +297,12 @@ async fn once(
 }
 
 /// Whether this write removes the object, because it was marked for deletion and nothing holds it any more.
-pub(crate) fn goes(ctx: &Ctx<'_>, object: &Value) -> bool {
+pub(crate) fn goes(kind: &Kind, object: &Value) -> bool {
     let grace = fields::integer(object, "/metadata/deletionGracePeriodSeconds").unwrap_or(0);
     fields::has(object, "/metadata/deletionTimestamp")
         && fields::list(object, "/metadata/finalizers").is_empty()
         && grace == 0
-        && ctx.kind.strategy.can_be_removed(object)
+        && kind.strategy.can_be_removed(object)
 }
 
 /// Whether objects are equal except for times in managed fields; such an update is not stored.

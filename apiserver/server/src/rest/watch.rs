@@ -1,10 +1,9 @@
 //! WATCH: events from any revision that is not compacted.
 //!
 //! There is no watch cache: the store's ring of events serves every watch, so that a watch resumes at any replica at
-//! the same revision. Watchers share encoded events ([`shared`]).
+//! the same revision. Watchers share encoded events ([`SharedEvents`]).
 
 mod encode;
-pub(crate) mod shared;
 
 use api::status::Status;
 use bytes::{Bytes, BytesMut};
@@ -18,12 +17,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::encode::{EVENT_OVERHEAD_BYTES, Encoder};
-use self::shared::Kind;
-use self::shared::SharedEvents;
 use super::list_options::{self, ListOptions};
 use super::predicate::{self, Predicate};
 use super::{Answer, Call, Payload, get};
 use crate::conversion;
+use crate::shared_events::{Kind, SharedEvents};
 use crate::storage::{self, Batch, Event, Watch, keys, pages::Pages};
 
 /// Interval of bookmarks.

@@ -6,23 +6,24 @@ use http::HeaderMap;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-use crate::admission::{self, Operation};
+use crate::admission::Operation;
+use crate::call::Call;
 use crate::identity::UserInfo;
 use crate::kind::Kind;
 use crate::negotiate::Form;
 use crate::request_info::{RequestInfo, Subresource};
-use crate::rest::Call;
-use crate::server::Server;
+use crate::rest::admission;
+use crate::state::ServerState;
 
 /// Asks webhooks and policies about a connection. Their object are its options.
 pub(super) async fn admit(
-    server: &Arc<Server>,
+    server: &Arc<ServerState>,
     user: &UserInfo,
     headers: &HeaderMap,
     info: &RequestInfo,
     kind: &Arc<Kind>,
 ) -> Result<(), Status> {
-    if !server.has_user_admission() {
+    if !server.admission.has_extensions() {
         return Ok(());
     }
     let Some(mut options) = options(info, kind) else { return Ok(()) };

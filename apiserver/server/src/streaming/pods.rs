@@ -6,15 +6,15 @@ use serde_json::Value;
 use std::fmt::Write;
 use stdx::serve::Body;
 
-use super::agents::Agents;
-use super::forward::{Passed, error_text, pass};
 use super::websocket::Handshake;
-use crate::chain::Authenticated;
+use crate::backend::agents::error_text;
 use crate::document;
 use crate::fields;
+use crate::forward::{Passed, pass};
 use crate::identity::UserInfo;
+use crate::request::Authenticated;
 use crate::request_info::{RequestInfo, Verb};
-use crate::server::Server;
+use crate::state::ServerState;
 use crate::storage::keys;
 
 /// Agent path for exec.
@@ -40,7 +40,11 @@ const LOG_PARAMETERS: [&str; 8] = [
 ];
 
 /// Reads a Pod.
-pub(super) async fn pod(server: &Server, namespace: &str, name: &str) -> Result<Value, Status> {
+pub(super) async fn pod(
+    server: &ServerState,
+    namespace: &str,
+    name: &str,
+) -> Result<Value, Status> {
     let key = keys::object(&keys::folder("", "pods"), namespace, name);
     let item = server.storage.get_latest(&key).await?.item;
     let item = item.ok_or_else(|| Status::not_found("", "pods", name))?;
@@ -50,7 +54,7 @@ pub(super) async fn pod(server: &Server, namespace: &str, name: &str) -> Result<
 
 /// Serves exec and attach.
 pub(super) async fn connect(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
     what: &str,
@@ -76,7 +80,7 @@ pub(super) async fn connect(
 
 /// Serves port-forward.
 pub(super) async fn port_forward(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
@@ -99,7 +103,7 @@ pub(super) fn forwarded_ports(info: &RequestInfo) -> Result<Vec<u16>, Status> {
 
 /// Serves logs.
 pub(super) async fn log(
-    server: &Server,
+    server: &ServerState,
     mut request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
@@ -150,7 +154,11 @@ fn log_options(info: &RequestInfo) -> Result<(), Status> {
 }
 
 /// Authorizes a WebSocket request, which is a GET, as the POST that it replaces.
-async fn may_create(server: &Server, user: &UserInfo, info: &RequestInfo) -> Result<(), Status> {
+async fn may_create(
+    server: &ServerState,
+    user: &UserInfo,
+    info: &RequestInfo,
+) -> Result<(), Status> {
     if info.verb == Verb::Create {
         return Ok(());
     }
@@ -190,7 +198,7 @@ fn container(pod: &Value, named: &str) -> Result<String, Status> {
 
 /// Forwards the request to the agent of the Pod's node.
 async fn to_agent(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     pod: &Value,
     what: &str,
@@ -203,12 +211,13 @@ async fn to_agent(
     if node.is_empty() {
         return Err(Status::bad_request(&format!("pod {name} does not have a host assigned")));
     }
-    let address = Agents::address(server, node).await.map_err(|status| match status.code {
-        // As upstream, a missing node is reported with the Pod's resource name.
-        404 => Status::not_found("", "pods", node),
-        _ => status,
-    })?;
-    let to = Agents::connect(server, &address).await?;
+    let address =
+        server.backends.agents.address(node).await.map_err(|status| match status.code {
+            // As upstream, a missing node is reported with the Pod's resource name.
+            404 => Status::not_found("", "pods", node),
+            _ => status,
+        })?;
+    let to = server.backends.agents.connect(&address).await?;
     let query = encoded(query);
     let container = container.map(|one| format!("/{one}")).unwrap_or_default();
     let target = format!("/{what}/{namespace}/{name}{container}?{query}");

@@ -7,16 +7,15 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use stdx::serve::Body;
 
-use super::agents::Agents;
-use super::forward::{Passed, pass};
 use super::links::Links;
 use super::pods;
 use crate::backend;
 use crate::backend::service::{self, Endpoint};
-use crate::chain::Authenticated;
 use crate::fields;
+use crate::forward::{Passed, pass};
+use crate::request::Authenticated;
 use crate::request_info::RequestInfo;
-use crate::server::Server;
+use crate::state::ServerState;
 
 /// Object name with optional scheme and port: `scheme:name:port`, `name:port`, `name`.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,7 +37,7 @@ fn split<'a>(text: &'a str, what: &str) -> Result<Target<'a>, Status> {
 
 /// `pods/NAME/proxy/…`
 pub(super) async fn pod(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
@@ -58,7 +57,7 @@ pub(super) async fn pod(
 
 /// `services/NAME/proxy/…`, to any ready endpoint
 pub(super) async fn service(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
@@ -67,7 +66,8 @@ pub(super) async fn service(
         let text = format!("no endpoints available for service {:?}", target.name);
         Status::new(503, "ServiceUnavailable", &text)
     };
-    let service = service::find(server, &info.namespace, target.name).await?.ok_or_else(none)?;
+    let service =
+        service::find(&server.storage, &info.namespace, target.name).await?.ok_or_else(none)?;
     let ports = fields::list(&service, "/spec/ports");
     let wanted = match target.port {
         "" if ports.len() == 1 => ports.first(),
@@ -78,19 +78,20 @@ pub(super) async fn service(
         }),
     };
     let wanted = fields::text(wanted.ok_or_else(none)?, "/name");
-    let endpoints = service::endpoints(server, &info.namespace, target.name, wanted).await?;
+    let endpoints =
+        service::endpoints(&server.storage, &info.namespace, target.name, wanted).await?;
     let endpoint = endpoints.first().ok_or_else(none)?;
     to_endpoint(server, request, info, endpoint, target.scheme == "https").await
 }
 
 /// `nodes/NAME/proxy/…`, to the node agent or another port of the node
 pub(super) async fn node(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
 ) -> Result<Response<Body>, Status> {
     let target = split(&info.name, "node")?;
-    let address = Agents::address(server, target.name).await?;
+    let address = server.backends.agents.address(target.name).await?;
     let invalid = |_| Status::bad_request(&format!("invalid node request {:?}", info.name));
     let port =
         if target.port.is_empty() { address.port } else { target.port.parse().map_err(invalid)? };
@@ -107,7 +108,7 @@ pub(super) async fn node(
         return to_endpoint(server, request, info, &place, target.scheme == "https").await;
     }
     let connect = async {
-        Ok((Agents::connect(server, &address).await?, format!("{}:{port}", address.host)))
+        Ok((server.backends.agents.connect(&address).await?, format!("{}:{port}", address.host)))
     };
     forward(request, info, Box::pin(connect)).await
 }
@@ -159,15 +160,16 @@ fn not_reached(error: backend::Error) -> Status {
 
 /// Forwards a request to an endpoint. As upstream, its certificate is not verified.
 async fn to_endpoint(
-    server: &Server,
+    server: &ServerState,
     request: Authenticated,
     info: &RequestInfo,
     endpoint: &Endpoint,
     https: bool,
 ) -> Result<Response<Body>, Status> {
     let connect = async {
-        let (mut io, host) =
-            service::open(server, &info.namespace, endpoint).await.map_err(not_reached)?;
+        let (mut io, host) = service::open(&server.backends.agents, &info.namespace, endpoint)
+            .await
+            .map_err(not_reached)?;
         if https {
             io = backend::unverified(io).await.map_err(not_reached)?;
         }

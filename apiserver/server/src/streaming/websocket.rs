@@ -5,7 +5,7 @@ use api::status::Status;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header, request::Parts};
+use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::BodyExt;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
@@ -17,8 +17,8 @@ use tokio_tungstenite::tungstenite::protocol::{
 };
 use tokio_tungstenite::tungstenite::{self, Message, handshake::server::create_response};
 
-/// Prefix of the subprotocol that carries a bearer token.
-pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
+use crate::forward::protocols;
+
 const BINARY: &str = "binary.k8s.io";
 const BASE64: &str = "base64.binary.k8s.io";
 /// Size limit of the client's messages, which are ignored.
@@ -27,17 +27,6 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 const READ_BUFFER_BYTES: usize = 1 << 10;
 /// Time that a client has to confirm the end of the stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Subprotocols that a client offers, without its token.
-pub(super) fn protocols(headers: &HeaderMap) -> Vec<String> {
-    let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
-    let names = lists.filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
-    names
-        .map(str::trim)
-        .filter(|name| !name.is_empty() && !name.starts_with(TOKEN_PROTOCOL))
-        .map(str::to_owned)
-        .collect()
-}
 
 /// A valid request for a WebSocket that has no response yet.
 pub(crate) struct Handshake {

@@ -170,7 +170,7 @@ async fn user(
     }
     let (parts, ()) = request.body(()).expect("a request").into_parts();
     let peer = PeerInfo { is_secure: true, certs: Arc::new(certs), ..PeerInfo::default() };
-    rig.server.access.authenticate(&parts, &peer).await.ok()
+    rig.server.state.access.authenticate(&parts, &peer).await.ok()
 }
 
 async fn by_token(rig: &Rig, token: &str) -> Option<UserInfo> {
@@ -286,7 +286,7 @@ async fn a_token_webhook_is_asked_once() {
     assert_eq!(webhook.count(), 1);
     assert_eq!(
         webhook.requests.lock()[0]["spec"]["audiences"],
-        json!(rig.server.access.audiences())
+        json!(rig.server.state.access.audiences())
     );
     assert_eq!(by_token(&rig, "bad").await, None);
 }

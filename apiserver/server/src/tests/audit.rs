@@ -15,8 +15,8 @@ use tokio::net::TcpListener;
 use super::https::{Listening, server_tls};
 use crate::audit::config::{LogConfig, Mode, WebhookConfig};
 use crate::audit::{self, Audit, Trail};
-use crate::chain::Incoming;
 use crate::identity::UserInfo;
+use crate::request::Incoming;
 use crate::request_info::RequestInfo;
 use crate::storage::memory::Memory;
 

@@ -26,7 +26,7 @@ impl Rig {
             "roleRef": {"kind": "ClusterRole", "name": name}});
         self.create(&format!("{rbac}/clusterrolebindings"), binding).await;
         let (user, resource) = (crate::identity::UserInfo::new(user, &[]), resources[0]);
-        let wanted = crate::access::Attributes {
+        let wanted = crate::attributes::Attributes {
             verb: verbs[0],
             is_resource: true,
             group,
@@ -34,7 +34,7 @@ impl Rig {
             ..Default::default()
         };
         until("the binding has an effect", || async {
-            self.server.access.decide(&user, &wanted).await.allowed
+            self.server.state.access.decide(&user, &wanted).await.allowed
         })
         .await;
     }
@@ -74,7 +74,7 @@ pub(super) async fn who(
         request = request.header("authorization", format!("Bearer {token}"));
     }
     let (parts, ()) = request.body(()).expect("a request").into_parts();
-    rig.server.access.authenticate(&parts, &peer).await.ok().map(|user| user.name)
+    rig.server.state.access.authenticate(&parts, &peer).await.ok().map(|user| user.name)
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ async fn a_flow_schema_without_its_priority_level_is_dangling() {
 }
 
 fn control(rig: &Rig) -> Arc<FlowControl> {
-    rig.server.flow_control.clone().expect("priority and fairness is on")
+    rig.server.state.flow_control.clone().expect("priority and fairness is on")
 }
 
 /// FlowSchema for all requests of a user.

@@ -30,20 +30,24 @@ async fn a_renewed_certificate_is_used_although_connections_are_open() {
     let backend = backend(folder.path(), rig.server.shutdown.clone()).await;
     let has_name = async |name: &str| {
         let request = http::Request::new(Bytes::new());
-        let response = rig.server.backends.call(&rig.server, &backend, request).await;
+        let response = rig.server.state.backends.call(&backend, request).await;
         String::from_utf8_lossy(response.expect("a response").body()).contains(name)
     };
     assert!(has_name("front-proxy-client").await);
     let spec = CertSpec { cn: "renewed".into(), client: true, ..CertSpec::default() };
     let issued = Authority::create("proxy").and_then(|authority| authority.issue(&spec));
     let issued = issued.expect("a certificate");
-    rig.server.front_proxy.set((issued.cert_pem.into_bytes(), issued.key_pem.into_bytes()));
+    rig.server
+        .state
+        .backends
+        .front_proxy
+        .set((issued.cert_pem.into_bytes(), issued.key_pem.into_bytes()));
     assert!(has_name("renewed").await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn requests_of_a_starting_server_wait_for_its_certificate() {
-    let proxy = crate::aggregation::front_proxy::FrontProxy::default();
+    let proxy = crate::backend::front_proxy::FrontProxy::default();
     let (identity, ()) = tokio::join!(proxy.identity(), async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         proxy.set((b"certificate".to_vec(), b"key".to_vec()));

@@ -14,7 +14,8 @@ async fn requests_above_the_limit_get_429_with_retry_after() {
     let path = "/api/v1/namespaces/default/configmaps";
     let info = RequestInfo::parse(&Method::GET, path, None);
     let alice = UserInfo::new("alice", &[]);
-    let seats: Vec<_> = std::iter::from_fn(|| rig.server.inflight.admit(&alice, &info)).collect();
+    let seats: Vec<_> =
+        std::iter::from_fn(|| rig.server.state.inflight.admit(&alice, &info)).collect();
     assert_eq!(seats.len(), 300, "a quarter is reserved for system components");
     let request = Request::get(path).body(Bytes::new()).expect("a request");
     let response = rig.server.local("bob", &[]).send(request).await.expect("a response");
@@ -34,7 +35,8 @@ async fn a_node_writes_its_lease_while_slow_requests_hold_all_seats() {
     let rig = Rig::with(|config| config.priority_and_fairness = false).await;
     let node = UserInfo::new("system:node:n", &["system:nodes"]);
     let slow = RequestInfo::parse(&Method::PATCH, "/api/v1/namespaces/a/pods/p/status", None);
-    let _seats: Vec<_> = std::iter::from_fn(|| rig.server.inflight.admit(&node, &slow)).collect();
+    let _seats: Vec<_> =
+        std::iter::from_fn(|| rig.server.state.inflight.admit(&node, &slow)).collect();
     let create = "POST /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
     let lease = serde_json::json!({"metadata": {"name": "n"}});
     assert_eq!(rig.send(&node.name, &["system:nodes"], create, Some(lease)).await.0, 201);

@@ -32,7 +32,7 @@ async fn remote() -> Remote {
 
 /// Registers a webhook for the ConfigMaps of `default`, with changed settings, and waits until it takes effect.
 async fn register(rig: &Rig, kind: &str, client: Value, settings: Value) {
-    let webhooks = &rig.server.webhooks;
+    let webhooks = &rig.server.state.admission.webhooks;
     let count = || webhooks.mutating.load().len() + webhooks.validating.load().len();
     let before = count();
     let webhook = json!({"name": "test.example.com", "clientConfig": client, "sideEffects": "None",

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use url::Url;
 
 use super::configuration::Issuer;
-use crate::access::https::Https;
+use crate::backend::https::Https;
 use crate::fields;
 
 /// Path of the discovery document below the issuer's URL.

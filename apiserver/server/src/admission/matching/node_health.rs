@@ -15,10 +15,10 @@ pub(super) fn is_exempt(review: &Review<'_>, object: Option<&Value>) -> bool {
     if !matches!(review.operation, Operation::Create | Operation::Update) {
         return false;
     }
-    let user = &review.call.user;
+    let user = review.user;
     let is_own = user.node() == Some(review.name(object));
     if review.is("coordination.k8s.io", "leases") {
-        return match review.call.namespace() {
+        return match review.namespace() {
             "kube-node-lease" => is_own,
             "kube-system" => user.name == CONTROLLER_MANAGER,
             _ => false,

@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 
 use super::{Operation, Plugin, Review};
-use crate::access::Attributes;
+use crate::attributes::Attributes;
 use crate::fields;
 use crate::identity::{NODE_PREFIX, NODES};
 use crate::request_info::Subresource;
@@ -29,13 +29,13 @@ pub(super) struct NodeRestriction;
 #[async_trait]
 impl Plugin for NodeRestriction {
     fn handles(&self, review: &Review<'_>) -> bool {
-        let user = &review.call.user;
+        let user = review.user;
         (user.name.starts_with(NODE_PREFIX) && user.is_in(NODES))
             || node_certificates::recovered_node(&user.name).is_some()
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
-        let (user, object) = (&review.call.user, object.as_deref());
+        let (user, object) = (review.user, object.as_deref());
         if let Some((node, _)) = node_certificates::recovered_node(&user.name) {
             let result = certificate_signing_request::check_recovery(review, node, object);
             return result.map_err(|why| review.forbidden(object, &why));
@@ -44,7 +44,7 @@ impl Plugin for NodeRestriction {
             let why = format!("could not determine node from user {:?}", user.name);
             return Err(review.forbidden(object, &why));
         };
-        let resource = &review.call.kind.resource;
+        let resource = &review.kind.resource;
         let result = match (resource.group, resource.plural, review.subresource()) {
             ("", "pods", Subresource::Eviction) => pod::check_eviction(review, node).await?,
             ("", "pods", _) => pod::check(review, node, object).await?,
@@ -71,14 +71,18 @@ impl Plugin for NodeRestriction {
 /// Whether the node may request a credential for a ServiceAccount that its Pod doesn't ask for. The audience or signer
 /// takes the place of the resource.
 async fn is_granted(review: &Review<'_>, verb: &str, resource: &str, account: &str) -> bool {
-    let call = review.call;
-    let wanted =
-        Attributes { verb, resource, subresource: "", name: account, ..Attributes::of(&call.info) };
-    call.server.access.decide(&call.user, &wanted).await.allowed
+    let wanted = Attributes {
+        verb,
+        resource,
+        subresource: "",
+        name: account,
+        ..Attributes::of(review.info)
+    };
+    review.authorizer.decide(review.user, &wanted).await.allowed
 }
 
 fn lease(review: &Review<'_>, node: &str, object: Option<&Value>) -> Result<(), String> {
-    if review.call.namespace() != LEASE_NAMESPACE {
+    if review.namespace() != LEASE_NAMESPACE {
         return Err(format!("can only access leases in the {LEASE_NAMESPACE:?} system namespace"));
     }
     if review.name(object) != node {

@@ -5,7 +5,7 @@ use api::status::Status;
 use serde_json::Value;
 
 use crate::access::pod_references::{is_mirror, refs};
-use crate::admission::{Operation, Review, lookup};
+use crate::admission::{Operation, Review};
 use crate::fields;
 use crate::request_info::Subresource;
 
@@ -64,9 +64,8 @@ pub(super) async fn check_eviction(
     review: &Review<'_>,
     node: &str,
 ) -> Result<Result<(), String>, Status> {
-    let call = review.call;
-    let pod = lookup::object(call, "", "pods", call.namespace(), &call.info.name).await?;
-    let pod = pod.ok_or_else(|| Status::not_found("", "pod", &call.info.name))?;
+    let pod = review.lister.object("", "pods", review.namespace(), &review.info.name).await?;
+    let pod = pod.ok_or_else(|| Status::not_found("", "pod", &review.info.name))?;
     let own = fields::text(&pod, "/spec/nodeName") == node;
     let why = || format!("node {node} can only evict pods with spec.nodeName set to itself");
     Ok(if own { Ok(()) } else { Err(why()) })
@@ -107,7 +106,7 @@ async fn create(
         Ok(owner) => owner,
         Err(why) => return Ok(Err(why)),
     };
-    let found = lookup::object(review.call, "", "nodes", "", node).await?;
+    let found = review.lister.object("", "nodes", "", node).await?;
     let Some(found) = found else { return Err(Status::not_found("", "node", node)) };
     let (given, real) = (fields::text(owner, "/uid"), fields::text(&found, "/metadata/uid"));
     if given != real {

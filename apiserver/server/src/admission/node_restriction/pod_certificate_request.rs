@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::is_granted;
 use crate::access::pod_references::is_mirror;
-use crate::admission::{Operation, Review, lookup};
+use crate::admission::{Operation, Review};
 use crate::fields;
 
 /// Checks a request. The outer error is a failed lookup, the inner one the reason for a rejection.
@@ -25,7 +25,7 @@ pub(super) async fn check(
             "PodCertificateRequest.Spec.NodeName={named:?}, which is not the requesting node {node:?}"
         )));
     }
-    let namespace = review.call.namespace();
+    let namespace = review.namespace();
     for (field, resource, namespace) in [
         ("node", "nodes", ""),
         ("pod", "pods", namespace),
@@ -33,7 +33,7 @@ pub(super) async fn check(
     ] {
         let name = fields::text(request, &format!("/spec/{field}Name"));
         let uid = fields::text(request, &format!("/spec/{field}UID"));
-        let found = lookup::object(review.call, "", resource, namespace, name).await?;
+        let found = review.lister.object("", resource, namespace, name).await?;
         let Some(found) = found else {
             // Not a refusal: a retry may find the object.
             let noun = field.replace('A', " a");

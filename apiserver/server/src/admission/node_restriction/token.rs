@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 use super::is_granted;
-use crate::admission::{Review, lookup};
+use crate::admission::Review;
 use crate::fields;
 
 /// Checks a token request. The outer error is a failed lookup, the inner one the reason for a rejection.
@@ -24,7 +24,7 @@ pub(super) async fn check(
     if bound("uid").is_empty() {
         return refuse("node requested token with a pod binding without a uid");
     }
-    let namespace = review.call.namespace();
+    let namespace = review.namespace();
     let pod = existing(review, "", "pod", namespace, bound("name")).await?;
     if fields::text(&pod, "/metadata/uid") != bound("uid") {
         return Ok(Err(format!(
@@ -42,7 +42,7 @@ pub(super) async fn check(
         [audience] => audience,
         _ => return refuse("node may only request 0 or 1 audiences"),
     };
-    let (verb, account) = ("request-serviceaccounts-token-audience", &review.call.info.name);
+    let (verb, account) = ("request-serviceaccounts-token-audience", &review.info.name);
     if projects_token(&pod, audience) {
         return Ok(Ok(()));
     }
@@ -61,7 +61,7 @@ pub(super) async fn check(
     if is_granted(review, verb, audience, account).await {
         return Ok(Ok(()));
     }
-    let user = &review.call.user.name;
+    let user = &review.user.name;
     refuse(&format!("{user} is not authorized to request tokens for audience {audience:?}"))
 }
 
@@ -87,7 +87,7 @@ async fn has_driver_for(
     };
     if !claim.is_empty() {
         let claim =
-            existing(review, "", "persistentvolumeclaim", review.call.namespace(), &claim).await?;
+            existing(review, "", "persistentvolumeclaim", review.namespace(), &claim).await?;
         let bound =
             existing(review, "", "persistentvolume", "", fields::text(&claim, "/spec/volumeName"))
                 .await?;
@@ -109,7 +109,6 @@ async fn existing(
     namespace: &str,
     name: &str,
 ) -> Result<Arc<Value>, Status> {
-    let found =
-        lookup::object(review.call, group, &format!("{singular}s"), namespace, name).await?;
+    let found = review.lister.object(group, &format!("{singular}s"), namespace, name).await?;
     found.ok_or_else(|| Status::not_found(group, singular, name))
 }

@@ -20,7 +20,7 @@ use serde_json::Value;
 use self::configuration::Config;
 use self::policy::{Level, Policy};
 use self::violation::Violation;
-use super::{Operation, Plugin, Review, lookup};
+use super::{Operation, Plugin, Review};
 use crate::audit;
 use crate::fields;
 use crate::request_info::Subresource;
@@ -37,7 +37,7 @@ const TEMPLATES: [(&str, &str, &str); 8] = [
     ("batch", "jobs", "/spec/template"),
 ];
 
-pub(super) struct PodSecurity;
+pub(super) struct PodSecurity(pub Config);
 
 fn template(review: &Review<'_>) -> Option<&'static str> {
     let row = TEMPLATES.iter().find(|(group, plural, _)| review.is(group, plural));
@@ -56,20 +56,19 @@ impl Plugin for PodSecurity {
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
         let Some(object) = object else { return Ok(()) };
         if review.is("", "namespaces") {
-            return namespace(review, object).await;
+            return namespace(&self.0, review, object).await;
         }
         let template = template(review);
         let Some(pod) = object.pointer(template.unwrap_or_default()) else { return Ok(()) };
-        let (config, name) =
-            (&review.call.server.config.admission.pod_security, review.call.namespace());
-        if let Some(reason) = config.exemptions.reason(name, &review.call.user.name, pod) {
+        let (config, name) = (&self.0, review.namespace());
+        if let Some(reason) = config.exemptions.reason(name, &review.user.name, pod) {
             audit::annotate("pod-security.kubernetes.io/exempt", reason);
             return Ok(());
         }
         if template.is_none() && review.old.is_some_and(|old| images(old) == images(pod)) {
             return Ok(());
         }
-        let found = lookup::object(review.call, "", "namespaces", "", name).await?;
+        let found = review.lister.object("", "namespaces", "", name).await?;
         let policies =
             found.map_or(config.defaults, |found| config.defaults.in_namespace(&found).0);
         annotate(&policies.audit, pod);
@@ -116,7 +115,7 @@ fn warn(review: &Review<'_>, policy: &Policy, pod: &Value) {
     let found = violations(policy, pod);
     if !found.is_empty() {
         let policy = policy.to_string();
-        review.call.warn(format!("would violate PodSecurity {policy:?}: {}", details(&found)));
+        review.warn(format!("would violate PodSecurity {policy:?}: {}", details(&found)));
     }
 }
 
@@ -141,9 +140,9 @@ fn details(found: &[Violation]) -> String {
 }
 
 /// Validates a namespace's labels, and warns about existing Pods that violate a stricter level.
-async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status> {
+async fn namespace(config: &Config, review: &Review<'_>, namespace: &Value) -> Result<(), Status> {
     let name = fields::text(namespace, "/metadata/name");
-    let Config { defaults, exemptions } = &review.call.server.config.admission.pod_security;
+    let Config { defaults, exemptions } = config;
     let (policies, errors) = defaults.in_namespace(namespace);
     let (before, old_errors) = review.old.map(|old| defaults.in_namespace(old)).unzip();
     if !errors.is_empty() && old_errors.as_ref() != Some(&errors) {
@@ -160,7 +159,7 @@ async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status>
     if exemptions.has_namespace(name) {
         let ignored = policies.labelled(namespace);
         if !ignored.is_empty() && policies != *defaults {
-            review.call.warn(format!(
+            review.warn(format!(
                 "namespace {name:?} is exempt from Pod Security, and the policy ({ignored}) will be ignored"
             ));
         }
@@ -169,7 +168,7 @@ async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status>
     if before.is_none() {
         return Ok(());
     }
-    let pods = lookup::all(review.call, "", "pods", name).await?;
+    let pods = review.lister.all("", "pods", name).await?;
     let mut groups: Vec<(String, String, usize)> = Vec::new();
     for pod in &pods {
         let found = violations(&after, pod);
@@ -186,7 +185,7 @@ async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status>
     if groups.is_empty() {
         return Ok(());
     }
-    review.call.warn(format!(
+    review.warn(format!(
         "existing pods in namespace {name:?} violate the new PodSecurity enforce level {:?}",
         after.to_string()
     ));
@@ -196,7 +195,7 @@ async fn namespace(review: &Review<'_>, namespace: &Value) -> Result<(), Status>
             1 => " (and 1 other pod)".to_owned(),
             n => format!(" (and {n} other pods)"),
         };
-        review.call.warn(format!("{pod}{more}: {reasons}"));
+        review.warn(format!("{pod}{more}: {reasons}"));
     }
     Ok(())
 }

@@ -4,16 +4,18 @@ use api::patch::{Error, JsonPatch, merge_configuration};
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::Value;
+use std::sync::Arc;
 
 use super::compiled::{Binding, Mutation, Policy};
 use super::dispatch::{Evaluation, evaluations};
+use super::registry::Compiled;
 use crate::admission::expressions::{Budget, Variables};
 use crate::admission::webhook::complete;
 use crate::admission::{Plugin, Review};
 use crate::conversion;
 
 /// Admission plugin that evaluates mutating policies.
-pub(in crate::admission) struct MutatingPolicy;
+pub(in crate::admission) struct MutatingPolicy(pub Arc<Compiled>);
 
 /// Result of a mutation's expression.
 enum Patch {
@@ -23,13 +25,13 @@ enum Patch {
 
 #[async_trait]
 impl Plugin for MutatingPolicy {
-    fn handles(&self, review: &Review<'_>) -> bool {
-        !review.call.server.policies.mutating.load().is_empty()
+    fn handles(&self, _review: &Review<'_>) -> bool {
+        !self.0.load().is_empty()
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
         let Some(object) = object else { return Ok(()) };
-        for (policy, bindings) in &*review.call.server.policies.mutating.load() {
+        for (policy, bindings) in &*self.0.load() {
             for binding in bindings {
                 let name = format!("{}/{}", policy.name, binding.name);
                 if !review.is_wanted_again(&name, policy.reinvoked, Some(object)) {
@@ -110,7 +112,7 @@ impl Evaluation<'_> {
         patch: &Patch,
     ) -> Result<Result<Value, String>, Status> {
         let kind = &self.kind;
-        let seen = if review.gvk(kind) == review.gvk(&review.call.kind) {
+        let seen = if review.gvk(kind) == review.gvk(review.kind) {
             object.clone()
         } else {
             conversion::object_to(kind, object.clone()).await?
@@ -143,7 +145,7 @@ fn status(
 ) -> Status {
     let message =
         format!("policy '{}' with binding '{}' denied request: {why}", policy.name, binding.name);
-    let resource = &review.call.kind.resource;
+    let resource = &review.kind.resource;
     let name = review.name(Some(object));
     let mut status =
         Status::new(403, reason, &message).about(resource.group, resource.plural, name);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 use super::compiled::{Binding, Policy};
-use crate::admission::{Review, lookup};
+use crate::admission::Review;
 use crate::{conversion, fields};
 
 /// Error of a `paramRef` without objects where the binding demands one.
@@ -24,7 +24,7 @@ pub(super) async fn parameters(
         return Ok(Ok(vec![Value::Null]));
     };
     let (group, version) = split_api_version(api_version);
-    let kinds = review.call.server.kinds.load();
+    let kinds = review.lister.kinds();
     let found = kinds.all().find(|one| {
         let own = one.gvk();
         (own.group, own.version, own.kind) == (group, version, kind.as_str())
@@ -36,12 +36,12 @@ pub(super) async fn parameters(
     let resource = &found.resource;
     let namespace = match fields::text(reference, "/namespace") {
         _ if !resource.namespaced => "",
-        "" if review.call.namespace().is_empty() => {
+        "" if review.namespace().is_empty() => {
             let why = "cannot use namespaced paramRef in policy binding that matches cluster-scoped \
                        resources";
             return Ok(Err(why.to_owned()));
         }
-        "" => review.call.namespace(),
+        "" => review.namespace(),
         namespace => namespace,
     };
     let objects = match fields::text(reference, "/name") {
@@ -51,7 +51,7 @@ pub(super) async fn parameters(
                 Ok(labels) => labels,
                 Err(error) => return Ok(Err(error.to_string())),
             };
-            let all = lookup::all(review.call, resource.group, resource.plural, namespace).await?;
+            let all = review.lister.all(resource.group, resource.plural, namespace).await?;
             // A conversion webhook may change labels.
             let converts_labels = found.has_conversion_webhook();
             let matches = |object: &Value| labels.matches_value(object.pointer("/metadata/labels"));
@@ -62,8 +62,7 @@ pub(super) async fn parameters(
             objects
         }
         name => {
-            let object =
-                lookup::object(review.call, resource.group, resource.plural, namespace, name);
+            let object = review.lister.object(resource.group, resource.plural, namespace, name);
             let objects = Vec::from_iter(object.await?.map(Arc::unwrap_or_clone));
             conversion::objects_to(found, objects).await?
         }

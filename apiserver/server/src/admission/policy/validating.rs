@@ -4,9 +4,11 @@ use api::status::Status;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::compiled::{Binding, Policy};
 use super::dispatch::{Evaluation, evaluations};
+use super::registry::Compiled;
 use crate::admission::expressions::{Budget, Variables};
 use crate::admission::{Plugin, Review};
 use crate::audit;
@@ -20,7 +22,7 @@ const MAX_AUDIT_VALUE: usize = 10 << 10;
 const MAX_AUDIT_FAILURES: usize = 50;
 
 /// Admission plugin that evaluates validating policies.
-pub(in crate::admission) struct ValidatingPolicy;
+pub(in crate::admission) struct ValidatingPolicy(pub Arc<Compiled>);
 
 /// Rejection by a policy.
 struct Rejection {
@@ -41,21 +43,21 @@ struct Audited {
 
 #[async_trait]
 impl Plugin for ValidatingPolicy {
-    fn handles(&self, review: &Review<'_>) -> bool {
-        !review.call.server.policies.validating.load().is_empty()
+    fn handles(&self, _review: &Review<'_>) -> bool {
+        !self.0.load().is_empty()
     }
 
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
         let mut denied = None;
         let mut audited = Audited::default();
-        for (policy, bindings) in &*review.call.server.policies.validating.load() {
+        for (policy, bindings) in &*self.0.load() {
             for binding in bindings {
                 for rejection in rejections(review, policy, binding, object, &mut audited).await? {
                     let (policy, name) = (&policy.name, &binding.name);
                     let by = format!("ValidatingAdmissionPolicy '{policy}' with binding '{name}'");
                     if binding.warns {
                         let warning = format!("Validation failed for {by}: {}", rejection.message);
-                        review.call.warn(warning);
+                        review.warn(warning);
                     }
                     if binding.audits {
                         audited.failures.push(
@@ -199,7 +201,7 @@ impl Audited {
 /// Status of a denied request, with upstream's message.
 fn status(review: &Review<'_>, object: Option<&Value>, by: &str, rejection: &Rejection) -> Status {
     let why = format!("{by} denied request: {}", rejection.message);
-    let resource = &review.call.kind.resource;
+    let resource = &review.kind.resource;
     let name = Some(review.name(object)).filter(|name| !name.is_empty()).unwrap_or("Unknown");
     let mut status = Status::forbidden(resource.group, resource.plural, name, &why);
     status.add_cause("", &why, "");

@@ -14,8 +14,8 @@ use api::quantity::Quantity;
 use api::status::Status;
 use serde_json::Value;
 
-use self::turns::Turn;
-use super::lookup::{self, Found};
+use self::turns::{Turn, Turns};
+use super::lookup::Found;
 use super::resources::{Amounts, amounts};
 use super::{Operation, Review};
 use crate::request_info::Subresource;
@@ -45,18 +45,22 @@ impl Charge {
     /// Checks the write again after another replica or the quota controller has changed a quota.
     pub(crate) async fn renew(&mut self, review: &Review<'_>, new: &Value) -> Result<(), Status> {
         self.turn.overtaken();
-        review.call.server.storage.barrier().await?;
+        review.lister.catch_up().await?;
         self.updates = updates(review, new, quotas(review, new).await?)?;
         Ok(())
     }
 }
 
 /// Checks a write against its namespace's quotas; 403 when one is exceeded, `None` if no usage changes.
-pub(crate) async fn charge(review: &Review<'_>, new: &Value) -> Result<Option<Charge>, Status> {
+pub(crate) async fn charge(
+    turns: &Turns,
+    review: &Review<'_>,
+    new: &Value,
+) -> Result<Option<Charge>, Status> {
     if !can_increase_usage(review) || quotas(review, new).await?.is_empty() {
         return Ok(None);
     }
-    let turn = review.call.server.lookups.quota_turns.take(review.call.namespace()).await;
+    let turn = turns.take(review.namespace()).await;
     let updates = updates(review, new, quotas(review, new).await?)?;
     Ok((!updates.puts.is_empty()).then_some(Charge { updates, turn }))
 }
@@ -109,7 +113,7 @@ fn updates(review: &Review<'_>, new: &Value, quotas: Vec<Quota>) -> Result<Txn, 
 
 /// Whether a write can increase usage: creations, Pod resizes, and updates of Services and PersistentVolumeClaims.
 fn can_increase_usage(review: &Review<'_>) -> bool {
-    let kind = &review.call.kind;
+    let kind = review.kind;
     if !kind.resource.namespaced || kind.resource.plural == "events" {
         return false;
     }
@@ -127,13 +131,12 @@ fn can_increase_usage(review: &Review<'_>) -> bool {
 /// Quotas of the namespace whose scopes match the object.
 async fn quotas(review: &Review<'_>, new: &Value) -> Result<Vec<Quota>, Status> {
     let mut found = Vec::new();
-    let all =
-        lookup::all_stored(review.call, "", "resourcequotas", review.call.namespace()).await?;
+    let all = review.lister.all_stored("", "resourcequotas", review.namespace()).await?;
     for stored in all.iter() {
         let object = &*stored.object;
         let hard = amounts(object.pointer("/status/hard"));
-        let hard = masked(&hard, |resource| usage::measures(&review.call.kind, resource));
-        if hard.is_empty() || !scopes::matches(&review.call.kind, object, new) {
+        let hard = masked(&hard, |resource| usage::measures(review.kind, resource));
+        if hard.is_empty() || !scopes::matches(review.kind, object, new) {
             continue;
         }
         let used = amounts(object.pointer("/status/used"));
@@ -144,7 +147,7 @@ async fn quotas(review: &Review<'_>, new: &Value) -> Result<Vec<Quota>, Status> 
 
 /// Increase of usage by the write.
 fn increase(review: &Review<'_>, new: &Value) -> Amounts {
-    let kind = &review.call.kind;
+    let kind = review.kind;
     let mut increase = usage::of(kind, new);
     for (resource, amount) in review.old.map(|old| usage::of(kind, old)).unwrap_or_default() {
         let rest = increase.get(&resource).copied().unwrap_or_default().minus(amount);
@@ -174,7 +177,7 @@ fn update_usage(review: &Review<'_>, quota: Quota, asked: &Amounts, used: &Amoun
         let changed = asked.keys().filter_map(|name| Some((name.clone(), text(used.get(name)?))));
         map.extend(changed);
     }
-    let kinds = review.call.server.kinds.load();
+    let kinds = review.lister.kinds();
     if let Some(kind) = kinds.get("", "v1", "resourcequotas") {
         managers::record(&kind, &Subresource::Status, Some(&object), &mut new, "kube-apiserver");
     }

@@ -9,6 +9,7 @@ use super::configuration::Webhook;
 use super::review::{self, Verdict};
 use crate::admission::Review;
 use crate::audit;
+use crate::backend::Pool;
 use crate::kind::Kind;
 
 /// Result of a call that succeeded, or whose failure is ignored.
@@ -21,6 +22,7 @@ pub(super) enum Called {
 
 /// Calls a webhook for a write that it matches.
 pub(super) async fn call(
+    backends: &Pool,
     webhook: &Webhook,
     review: &Review<'_>,
     kind: &Kind,
@@ -33,7 +35,7 @@ pub(super) async fn call(
     let mut document =
         json!({"kind": "AdmissionReview", "apiVersion": webhook.version.api_version()});
     document["request"] = review::request(review, kind, object, &uid).await?;
-    match send(webhook, review, &document, &uid).await {
+    match send(backends, webhook, &document, &uid).await {
         Ok(verdict) => {
             for (key, value) in &verdict.audit_annotations {
                 audit::annotate(format!("{}/{key}", webhook.name), value.as_str());
@@ -52,8 +54,8 @@ pub(super) async fn call(
 }
 
 async fn send(
+    backends: &Pool,
     webhook: &Webhook,
-    review: &Review<'_>,
     document: &Value,
     uid: &str,
 ) -> Result<Verdict, String> {
@@ -68,8 +70,7 @@ async fn send(
         .header(header::USER_AGENT, "kube-apiserver-admission")
         .body(Bytes::from(document.to_string()))
         .map_err(|error| error.to_string())?;
-    let server = &review.call.server;
-    let called = server.backends.call(server, backend, request);
+    let called = backends.call(backend, request);
     let failed = |error: &dyn std::fmt::Display| {
         format!("failed to call webhook: Post {:?}: {error}", url())
     };

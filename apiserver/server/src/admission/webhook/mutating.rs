@@ -5,23 +5,27 @@ use api::patch::JsonPatch;
 use api::status::Status;
 use async_trait::async_trait;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 use super::call::{Called, call};
-use super::configuration::Webhook;
+use super::configuration::{Compiled, Webhook};
 use super::review::refusal;
 use crate::admission::{Plugin, Review};
 use crate::audit::{self, policy::Level};
+use crate::backend::Pool;
 use crate::conversion;
-use crate::kind::Kind;
-use crate::rest::input;
+use crate::kind::{Kind, settle};
 
 /// Admission plugin that calls mutating webhooks.
-pub(in crate::admission) struct MutatingWebhook;
+pub(in crate::admission) struct MutatingWebhook {
+    pub webhooks: Arc<Compiled>,
+    pub backends: Arc<Pool>,
+}
 
 #[async_trait]
 impl Plugin for MutatingWebhook {
-    fn handles(&self, review: &Review<'_>) -> bool {
-        !review.call.server.webhooks.mutating.load().is_empty()
+    fn handles(&self, _review: &Review<'_>) -> bool {
+        !self.webhooks.load().is_empty()
     }
 
     async fn mutate(
@@ -29,7 +33,7 @@ impl Plugin for MutatingWebhook {
         review: &Review<'_>,
         mut object: Option<&mut Value>,
     ) -> Result<(), Status> {
-        for (index, webhook) in review.call.server.webhooks.mutating.load().iter().enumerate() {
+        for (index, webhook) in self.webhooks.load().iter().enumerate() {
             let seen = webhook.matcher.matches(review, object.as_deref()).await?;
             let Some(kind) = seen else { continue };
             // Names of webhooks are unique only within a configuration.
@@ -41,7 +45,8 @@ impl Plugin for MutatingWebhook {
                 continue;
             }
             let place = format!("round_{}_index_{index}", review.round());
-            let changed = invoke(webhook, review, &kind, object.as_deref_mut(), &place).await;
+            let changed =
+                invoke(&self.backends, webhook, review, &kind, object.as_deref_mut(), &place).await;
             annotate(webhook, "mutation", &place, &json!({"mutated": matches!(changed, Ok(true))}));
             let changed = changed?;
             review.was_invoked(&id, changed, object.as_deref());
@@ -52,18 +57,20 @@ impl Plugin for MutatingWebhook {
 
 /// Calls a webhook and applies its patch; returns whether the object has changed.
 async fn invoke(
+    backends: &Pool,
     webhook: &Webhook,
     review: &Review<'_>,
     kind: &Kind,
     object: Option<&mut Value>,
     place: &str,
 ) -> Result<bool, Status> {
-    let Called::Decided(verdict) = call(webhook, review, kind, object.as_deref()).await? else {
+    let Called::Decided(verdict) = call(backends, webhook, review, kind, object.as_deref()).await?
+    else {
         let key = format!("failed-open.mutation.webhook.admission.k8s.io/{place}");
         audit::annotate(key, webhook.name.as_str());
         return Ok(false);
     };
-    verdict.warnings.iter().for_each(|warning| review.call.warn(warning.as_str()));
+    verdict.warnings.iter().for_each(|warning| review.warn(warning.as_str()));
     if !verdict.allowed {
         return Err(refusal(&webhook.name, verdict.status.as_ref()));
     }
@@ -74,7 +81,7 @@ async fn invoke(
         annotate(webhook, "patch", place, &json!({"patch": patch, "patchType": "JSONPatch"}));
     }
     let patch = JsonPatch::parse(&patch).map_err(|error| failed(&error))?;
-    let before = if review.gvk(kind) == review.gvk(&review.call.kind) {
+    let before = if review.gvk(kind) == review.gvk(review.kind) {
         object.clone()
     } else {
         conversion::object_to(kind, object.clone()).await?
@@ -108,13 +115,13 @@ pub(in crate::admission) async fn complete(
     };
     let mut object = decoded.map_err(|error| failed(&error))?.value;
     if review.gvk(kind) == kind.gvk() {
-        input::settle(&mut object, kind)?;
+        settle(&mut object, kind)?;
     }
     if let Some(entries) = entries {
         crate::fields::set(&mut object, "/metadata/managedFields", entries);
     }
-    if review.gvk(kind) == review.gvk(&review.call.kind) {
+    if review.gvk(kind) == review.gvk(review.kind) {
         return Ok(object);
     }
-    conversion::object_to(&review.call.kind, object).await
+    conversion::object_to(review.kind, object).await
 }

@@ -58,8 +58,7 @@ pub(crate) async fn request(
     object: Option<&Value>,
     uid: &str,
 ) -> Result<Value, Status> {
-    let call = review.call;
-    let own = &call.kind.resource;
+    let own = &review.kind.resource;
     let kind_of = |kind: &Kind| {
         let gvk = review.gvk(kind);
         json!({"group": gvk.group, "version": gvk.version, "kind": gvk.kind})
@@ -70,7 +69,7 @@ pub(crate) async fn request(
     set("uid", uid.into());
     set("kind", kind_of(kind));
     set("resource", resource_of(&kind.resource));
-    set("requestKind", kind_of(&call.kind));
+    set("requestKind", kind_of(review.kind));
     set("requestResource", resource_of(own));
     let subresource = review.subresource().as_str();
     if !subresource.is_empty() {
@@ -81,12 +80,12 @@ pub(crate) async fn request(
     if !name.is_empty() {
         set("name", name.into());
     }
-    let namespace = if call.kind.is("", "namespaces") { name } else { call.namespace() };
+    let namespace = if review.kind.is("", "namespaces") { name } else { review.namespace() };
     if !namespace.is_empty() {
         set("namespace", namespace.into());
     }
     set("operation", review.operation.name().into());
-    set("userInfo", call.user.to_value());
+    set("userInfo", review.user.to_value());
     set("object", seen(review, kind, object).await?);
     set("oldObject", seen(review, kind, review.old).await?);
     set("dryRun", review.dry_run.into());
@@ -97,7 +96,7 @@ pub(crate) async fn request(
 /// An object in the version that the webhook sees.
 async fn seen(review: &Review<'_>, kind: &Kind, object: Option<&Value>) -> Result<Value, Status> {
     let Some(object) = object else { return Ok(Value::Null) };
-    if review.gvk(kind) == review.gvk(&review.call.kind) {
+    if review.gvk(kind) == review.gvk(review.kind) {
         return Ok(object.clone());
     }
     conversion::object_to(kind, object.clone()).await
@@ -109,11 +108,11 @@ fn options(review: &Review<'_>) -> Value {
         Operation::Create => "CreateOptions",
 
         Operation::Update => "UpdateOptions",
-        Operation::Delete => return delete_options(review),
+        Operation::Delete => return review.delete_options.cloned().unwrap_or_default(),
         Operation::Connect => return Value::Null,
     };
     let mut options = json!({"kind": kind, "apiVersion": "meta.k8s.io/v1"});
-    let query = &review.call.info.query;
+    let query = &review.info.query;
     for key in ["fieldManager", "fieldValidation"] {
         if let Some(value) = query.get(key).filter(|value| !value.is_empty()) {
             options[key] = value.into();
@@ -123,13 +122,6 @@ fn options(review: &Review<'_>) -> Value {
         options["dryRun"] = json!(["All"]);
     }
     options
-}
-
-fn delete_options(review: &Review<'_>) -> Value {
-    // The body of an eviction is no DeleteOptions.
-    let mut options = crate::rest::delete::read_options(review.call).unwrap_or_default();
-    options.dry_run = Vec::from_iter(review.dry_run.then(|| "All".to_owned()));
-    options.to_value()
 }
 
 /// Reads the review that came back. Both v1 and v1beta1 are understood; v1 must repeat version, kind and uid.

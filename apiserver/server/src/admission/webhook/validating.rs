@@ -7,28 +7,34 @@ use serde_json::Value;
 use std::sync::Arc;
 
 use super::call::{Called, call};
-use super::configuration::Webhook;
+use super::configuration::{Compiled, Webhook};
 use super::review::refusal;
 use crate::admission::{Plugin, Review};
 use crate::audit;
+use crate::backend::Pool;
 
 /// Admission plugin that calls validating webhooks.
-pub(in crate::admission) struct ValidatingWebhook;
+pub(in crate::admission) struct ValidatingWebhook {
+    pub webhooks: Arc<Compiled>,
+    pub backends: Arc<Pool>,
+}
 
 #[async_trait]
 impl Plugin for ValidatingWebhook {
-    fn handles(&self, review: &Review<'_>) -> bool {
-        !review.call.server.webhooks.validating.load().is_empty()
+    fn handles(&self, _review: &Review<'_>) -> bool {
+        !self.webhooks.load().is_empty()
     }
 
     async fn validate(&self, review: &Review<'_>, object: Option<&Value>) -> Result<(), Status> {
-        let webhooks = review.call.server.webhooks.validating.load();
-        let calls = webhooks.iter().enumerate().map(|one| invoke(one, review, object));
+        let webhooks = self.webhooks.load();
+        let calls =
+            webhooks.iter().enumerate().map(|one| invoke(&self.backends, one, review, object));
         join_all(calls).await.into_iter().collect()
     }
 }
 
 async fn invoke(
+    backends: &Pool,
     (index, webhook): (usize, &Arc<Webhook>),
     review: &Review<'_>,
     object: Option<&Value>,
@@ -37,11 +43,11 @@ async fn invoke(
     if !webhook.applies(review, &kind, object).await? {
         return Ok(());
     }
-    let Called::Decided(verdict) = call(webhook, review, &kind, object).await? else {
+    let Called::Decided(verdict) = call(backends, webhook, review, &kind, object).await? else {
         let key = format!("failed-open.validating.webhook.admission.k8s.io/round_0_index_{index}");
         audit::annotate(key, webhook.name.as_str());
         return Ok(());
     };
-    verdict.warnings.iter().for_each(|warning| review.call.warn(warning.as_str()));
+    verdict.warnings.iter().for_each(|warning| review.warn(warning.as_str()));
     if verdict.allowed { Ok(()) } else { Err(refusal(&webhook.name, verdict.status.as_ref())) }
 }

@@ -7,7 +7,7 @@ use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use crate::access::Attributes;
+use crate::attributes::Attributes;
 use crate::fields::{get, text};
 use crate::strategy::{Ctx, Rules, Strategy};
 
@@ -41,7 +41,7 @@ impl Strategy for Policy {
             }
             let wanted =
                 Attributes { verb: "get", name: "*", namespace: "*", ..resource(ctx, kind) };
-            if ctx.server.access.decide(ctx.user, &wanted).await.allowed {
+            if ctx.cluster.authorizer.decide(ctx.user, &wanted).await.allowed {
                 return Ok(Vec::new());
             }
             let why = format!(
@@ -76,7 +76,7 @@ impl Strategy for Binding {
             if reference.is_null() || old.is_some_and(is_same) {
                 return Ok(Vec::new());
             }
-            let policy = ctx.read(ctx.kind.resource.group, self.0, policy).await?;
+            let policy = ctx.read(ctx.resource.group, self.0, policy).await?;
             let (name, namespace) = (text(reference, "name"), text(reference, "namespace"));
             let verb = if name.is_empty() { "list" } else { "get" };
             let wanted = Attributes {
@@ -85,7 +85,7 @@ impl Strategy for Binding {
                 namespace,
                 ..resource(ctx, get(&policy, "/spec/paramKind"))
             };
-            if ctx.server.access.decide(ctx.user, &wanted).await.allowed {
+            if ctx.cluster.authorizer.decide(ctx.user, &wanted).await.allowed {
                 return Ok(Vec::new());
             }
             let scope = match wanted.resource {
@@ -102,8 +102,6 @@ impl Strategy for Binding {
 fn resource<'a>(ctx: &Ctx<'_>, param_kind: &'a Value) -> Attributes<'a> {
     let (group, version) = param_kind["apiVersion"].as_str().map_or(("*", "*"), split_api_version);
     let gvk = Gvk { group, version, kind: text(param_kind, "kind") };
-    let kinds = ctx.server.kinds.load();
-    let resource =
-        kinds.all().find(|kind| kind.gvk() == gvk).map_or("*", |kind| kind.resource.plural);
+    let resource = ctx.cluster.mapper.plural(gvk).unwrap_or("*");
     Attributes { is_resource: true, group, version, resource, ..Attributes::default() }
 }

@@ -6,10 +6,12 @@ use api::schema::names::{self, Deletion};
 use api::status::FieldError;
 use serde_json::Value;
 
-use crate::custom::CLEANUP_FINALIZER;
 use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Propagation, Rules, Strategy};
+
+/// Finalizer of a deleted definition whose objects may still be there.
+pub(crate) const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 pub(crate) const STRATEGY: &dyn Strategy = &CustomResourceDefinition;
 

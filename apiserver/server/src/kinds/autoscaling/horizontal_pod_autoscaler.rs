@@ -1,9 +1,10 @@
 //! HorizontalPodAutoscalers: in v1, fields that only v2 has are kept in annotations.
 
+mod conversion;
+
 use api::facts::Gvk;
 use serde_json::Value;
 
-use crate::conversion::autoscaler;
 use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Ctx, Rules, Strategy};
@@ -14,8 +15,8 @@ struct HorizontalPodAutoscaler;
 
 fn convert(object: Value, wanted: Gvk<'_>) -> Value {
     match (fields::text(&object, "/apiVersion"), wanted.version) {
-        ("autoscaling/v1", "v2") => autoscaler::to_v2(object, wanted),
-        ("autoscaling/v2", "v1") => autoscaler::to_v1(object, wanted),
+        ("autoscaling/v1", "v2") => conversion::to_v2(object, wanted),
+        ("autoscaling/v2", "v1") => conversion::to_v1(object, wanted),
         _ => object,
     }
 }
@@ -31,29 +32,29 @@ impl Strategy for HorizontalPodAutoscaler {
 
     fn normalize(&self, object: &mut Value) {
         if is_v1(object) {
-            autoscaler::normalize(object);
+            conversion::normalize(object);
         }
     }
 
     fn validated_form(&self, object: &Value) -> Option<(Gvk<'static>, Value)> {
-        is_v1(object).then(|| (autoscaler::V2, autoscaler::to_v2(object.clone(), autoscaler::V2)))
+        is_v1(object).then(|| (conversion::V2, conversion::to_v2(object.clone(), conversion::V2)))
     }
 
     fn complete(&self, object: &mut Value) {
         if is_v1(object) {
-            autoscaler::set_defaults(object);
+            conversion::set_defaults(object);
         }
     }
 
     fn prepare_create(&self, _ctx: &Ctx<'_>, object: &mut Value) {
         if is_v1(object) {
-            autoscaler::restore_annotations(object, &Value::Null, false);
+            conversion::restore_annotations(object, &Value::Null, false);
         }
     }
 
     fn prepare_update(&self, ctx: &Ctx<'_>, object: &mut Value, old: &Value) {
         if is_v1(object) {
-            autoscaler::restore_annotations(object, old, *ctx.subresource == Subresource::Status);
+            conversion::restore_annotations(object, old, *ctx.subresource == Subresource::Status);
         }
     }
 }

@@ -38,7 +38,8 @@ impl Strategy for PodCertificateRequest {
             // An invalid status gets its own errors only.
             let is_valid = api::validation::object_update(ctx.gvk(), object, old, true).is_empty();
             let signer = fields::text(old, "/spec/signerName");
-            if !is_valid || signers::is_allowed(&ctx.server.access, ctx.user, "sign", signer).await
+            if !is_valid
+                || signers::is_allowed(ctx.cluster.authorizer, ctx.user, "sign", signer).await
             {
                 return Ok(Vec::new());
             }

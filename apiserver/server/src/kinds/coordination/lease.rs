@@ -67,7 +67,7 @@ async fn update_session(
     if ctx.headers.get(client::SESSION).is_none_or(|value| value != "true") {
         return;
     }
-    let sessions = &ctx.server.sessions;
+    let sessions = ctx.cluster.sessions;
     match new.filter(|lease| !fields::text(lease, "/spec/holderIdentity").is_empty()) {
         Some(lease) => {
             if let Err(error) = sessions.bind(namespace, name, &term(lease), txn).await {

@@ -16,8 +16,7 @@ struct ConfigMap;
 impl Strategy for ConfigMap {
     fn validate(&self, _ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let mut errors = Vec::new();
-        let bytes = super::secret::data_bytes(object, "/data", false)
-            + super::secret::data_bytes(object, "/binaryData", true);
+        let bytes = data_bytes(object, "/data", false) + data_bytes(object, "/binaryData", true);
         if bytes > MAX_BYTES {
             errors.push(FieldError::too_long("[]", MAX_BYTES));
         }
@@ -47,4 +46,12 @@ pub(crate) fn check_immutable(
             errors.push(FieldError::forbidden(key, text));
         }
     }
+}
+
+/// Total size of a map's values in bytes, after base64 decoding if `encoded`.
+pub(crate) fn data_bytes(object: &Value, path: &str, encoded: bool) -> usize {
+    let map = object.pointer(path).and_then(Value::as_object);
+    let lengths = map.into_iter().flatten().map(|(_, value)| value.as_str().map_or(0, str::len));
+    let total: usize = lengths.sum();
+    if encoded { total / 4 * 3 } else { total }
 }

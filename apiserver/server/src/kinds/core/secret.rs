@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::config_map::check_immutable;
+use super::config_map::{check_immutable, data_bytes};
 use crate::fields;
 use crate::strategy::{Ctx, FieldSelectorError, Rules, Strategy};
 
@@ -69,12 +69,4 @@ pub(crate) fn merge_string_data(object: &mut Value) {
             data.insert(key, STANDARD.encode(text).into());
         }
     }
-}
-
-/// Total size of a map's values in bytes, after base64 decoding if `encoded`.
-pub(crate) fn data_bytes(object: &Value, path: &str, encoded: bool) -> usize {
-    let map = object.pointer(path).and_then(Value::as_object);
-    let lengths = map.into_iter().flatten().map(|(_, value)| value.as_str().map_or(0, str::len));
-    let total: usize = lengths.sum();
-    if encoded { total / 4 * 3 } else { total }
 }

@@ -24,12 +24,12 @@ fn check<'a>(
     Box::pin(async move {
         let grant = Grant {
             user: ctx.user,
-            resource: ctx.kind.resource.plural,
+            resource: ctx.resource.plural,
             namespace: fields::text(new, "/metadata/namespace"),
             new,
             old,
         };
-        ctx.server.access.check_grant(&grant).await.map(|()| Vec::new())
+        ctx.cluster.authorizer.check_grant(&grant).await.map(|()| Vec::new())
     })
 }
 

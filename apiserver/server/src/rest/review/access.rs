@@ -4,7 +4,7 @@ use api::status::{FieldError, Status};
 use serde_json::{Map, Value, json};
 
 use super::answered;
-use crate::access::Attributes;
+use crate::attributes::Attributes;
 use crate::fields;
 use crate::identity::UserInfo;
 use crate::rest::Call;

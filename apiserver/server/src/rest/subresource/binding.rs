@@ -6,7 +6,7 @@ use api::status::Status;
 use serde_json::{Value, json};
 
 use super::done;
-use crate::admission::{self, Operation};
+use crate::admission::Operation;
 use crate::document;
 use crate::fields;
 use crate::request_info::Subresource;
@@ -14,7 +14,7 @@ use crate::rest::attempts::Attempts;
 use crate::rest::commit::{self, Committed, With, Write};
 use crate::rest::update::check_precondition;
 use crate::rest::write_options::{self, WriteOptions};
-use crate::rest::{Answer, Call, before, input};
+use crate::rest::{Answer, Call, admission, before, input};
 use crate::storage::keys;
 
 const GVK: Gvk<'static> = Gvk { group: "", version: "v1", kind: "Binding" };
@@ -85,7 +85,7 @@ async fn bind(
         }
         check_pod(&old)?;
         let mut new = bound(&old, &binding, &labels);
-        before::canonical(&ctx, &mut new)?;
+        before::canonical(&call.kind, &mut new)?;
         let write = Write {
             key: key.clone(),
             new: Some(&mut new),

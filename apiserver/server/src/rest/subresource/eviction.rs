@@ -7,7 +7,7 @@ use api::status::{FieldError, Status};
 use serde_json::{Value, json};
 
 use super::done;
-use crate::admission::{self, Operation};
+use crate::admission::Operation;
 use crate::document;
 use crate::fields;
 use crate::managers;
@@ -16,7 +16,7 @@ use crate::rest::attempts::Attempts;
 use crate::rest::delete::{self, Attempt, Attempted};
 use crate::rest::delete_options::DeleteOptions;
 use crate::rest::write_options::{self, WriteOptions};
-use crate::rest::{Answer, Call, input};
+use crate::rest::{Answer, Call, admission, input};
 use crate::storage::{Compare, Item, Range, Txn, keys};
 
 const GVK: Gvk<'static> = Gvk { group: "policy", version: "v1", kind: "Eviction" };

@@ -6,11 +6,11 @@ use api::status::{FieldError, Status};
 use serde_json::{Value, json};
 
 use crate::access::tokens::{Grant, Private, Ref};
-use crate::admission::{self, Operation};
+use crate::admission::Operation;
 use crate::document;
 use crate::fields;
 use crate::rest::write_options::{self, WriteOptions};
-use crate::rest::{Answer, Call, input};
+use crate::rest::{Answer, Call, admission, input};
 use crate::storage::keys;
 
 const GVK: Gvk<'static> =

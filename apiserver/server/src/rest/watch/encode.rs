@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-use super::shared::{Include, Key, Kind, SharedEvents};
 use crate::document;
 use crate::kind;
 use crate::negotiate::{Encoding, Form, Shape};
 use crate::request_info::RequestInfo;
 use crate::respond::{self, stored_protobuf};
+use crate::shared_events::{Include, Key, Kind, SharedEvents};
 use crate::storage::Event;
 
 const INITIAL_END: &str = "k8s.io/initial-events-end";

@@ -26,7 +26,7 @@ async fn group(rig: &Rig, wanted: &str) -> Option<String> {
         headers.append(name, value.parse().expect("a value"));
     }
     let info = RequestInfo::parse(&Method::GET, "/api/v1/pods", None);
-    rig.server.access.impersonate(user, &headers, &info).await.ok()?.groups.into_iter().next()
+    rig.server.state.access.impersonate(user, &headers, &info).await.ok()?.groups.into_iter().next()
 }
 
 #[tokio::test]

@@ -159,7 +159,7 @@ async fn is_accepted(rig: &Rig, name: &str, uris: &[&str]) -> bool {
     let pem = request.sign(&rig.authority, &[Usage::ClientAuth], Duration::from_secs(3600));
     let certs = stdx::tls::certificates(pem.expect("signed").as_bytes()).expect("a certificate");
     let peer = PeerInfo { is_secure: true, certs: Arc::new(certs), ..PeerInfo::default() };
-    rig.server.access.authenticate(&Request::new(()).into_parts().0, &peer).await.is_ok()
+    rig.server.state.access.authenticate(&Request::new(()).into_parts().0, &peer).await.is_ok()
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
         rig.create(&format!("{DEFAULT}/secrets"), secret).await;
         assert_eq!(who(&rig, None, Some(&token)).await.as_deref(), user, "{label}");
     }
-    assert!(rig.server.access.by_token(&token, &["other".to_owned()]).await.is_err());
+    assert!(rig.server.state.access.by_token(&token, &["other".to_owned()]).await.is_err());
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Allocation of cluster IPs: each allocated one has an IPAddress object, created and deleted with its Service.
 
+use api::facts::registry;
+use api::patch::{ResetFields, Update, no_other_version};
 use api::status::{FieldError, Status};
 use ipnet::IpNet;
 use rand::RngExt;
@@ -33,13 +35,13 @@ pub(super) async fn allocate(
         let wanted: Vec<String> = wanted.into_iter().map(str::to_owned).collect();
         if wanted.is_empty() {
             let ip = find_free(ctx).await?.to_string();
-            add_ip_address(ctx, new, &ip, txn);
+            add_ip_address(new, &ip, txn);
             fields::set(new, "/spec/clusterIP", ip.as_str());
             fields::set(new, "/spec/clusterIPs", vec![ip]);
         } else {
             for ip in wanted.iter().filter(|ip| !held.contains(ip)) {
                 check_free(ctx, new, ip).await?;
-                add_ip_address(ctx, new, ip, txn);
+                add_ip_address(new, ip, txn);
             }
         }
     }
@@ -67,7 +69,7 @@ fn key(ip: &str) -> bytes::Bytes {
 }
 
 /// Adds the IPAddress object to the transaction, which fails if the address is already allocated.
-fn add_ip_address(ctx: &Ctx<'_>, service: &Value, ip: &str, txn: &mut Txn) {
+fn add_ip_address(service: &Value, ip: &str, txn: &mut Txn) {
     let family = if ip.contains(':') { "IPv6" } else { "IPv4" };
     let mut object = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
@@ -84,14 +86,17 @@ fn add_ip_address(ctx: &Ctx<'_>, service: &Value, ip: &str, txn: &mut Txn) {
             "name": fields::text(service, "/metadata/name"),
         }},
     });
-    if let Some(kind) = ctx.server.kinds.load().any_version("networking.k8s.io", "ipaddresses") {
-        crate::managers::record(
-            &kind,
-            &crate::request_info::Subresource::None,
-            None,
-            &mut object,
-            "kube-apiserver",
-        );
+    if let Some(ty) = registry().kind("networking.k8s.io", "v1", "IPAddress") {
+        let update = Update {
+            manager: "kube-apiserver",
+            subresource: "",
+            time: &api::meta::now_rfc3339(),
+            ty,
+            api_version: "networking.k8s.io/v1",
+            reset_fields: ResetFields::None,
+            convert: &no_other_version,
+        };
+        update.record(None, &mut object);
     }
     txn.compares.push(Compare::Revision(key(ip), 0));
     txn.puts.push((key(ip), document::encode(&object), 0));
@@ -99,7 +104,7 @@ fn add_ip_address(ctx: &Ctx<'_>, service: &Value, ip: &str, txn: &mut Txn) {
 
 /// Finds a free address. If two writers choose the same one, one transaction fails and is retried.
 async fn find_free(ctx: &Ctx<'_>) -> Result<IpAddr, Status> {
-    let range = ctx.server.config.service_cidr;
+    let range = ctx.cluster.service_cidr;
     let (first, count) = usable(range);
     let kept = (count / STATIC_DIVISOR).clamp(u128::from(count > 32) * 16, STATIC_MAX);
     let (low, size) = (kept, count.saturating_sub(kept).max(1));
@@ -111,7 +116,7 @@ async fn find_free(ctx: &Ctx<'_>) -> Result<IpAddr, Status> {
         }
     }
     // This replica may not know yet of the latest releases.
-    ctx.server.storage.barrier().await?;
+    ctx.cluster.storage.barrier().await?;
     for offset in (low..count).chain(0..low) {
         let ip = nth(first, offset);
         if is_free(ctx, &ip.to_string()).await? {
@@ -122,11 +127,11 @@ async fn find_free(ctx: &Ctx<'_>) -> Result<IpAddr, Status> {
 }
 
 async fn is_free(ctx: &Ctx<'_>, ip: &str) -> Result<bool, Status> {
-    Ok(ctx.server.storage.get_local(&key(ip)).await?.item.is_none())
+    Ok(ctx.cluster.storage.get_local(&key(ip)).await?.item.is_none())
 }
 
 async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Status> {
-    let range = ctx.server.config.service_cidr;
+    let range = ctx.cluster.service_cidr;
     let (first, count) = usable(range);
 
     let inside = ip.parse::<IpAddr>().is_ok_and(|ip| {
@@ -139,7 +144,7 @@ async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Stat
         )
     } else if !inside {
         "the provided network does not match the current range".to_owned()
-    } else if !ctx.dry_run && ctx.server.storage.get_latest(&key(ip)).await?.item.is_some() {
+    } else if !ctx.dry_run && ctx.cluster.storage.get_latest(&key(ip)).await?.item.is_some() {
         "provided IP is already allocated".to_owned()
     } else {
         return Ok(());

@@ -16,7 +16,7 @@ fn name(is_ipv4: bool) -> &'static str {
 }
 
 fn of_cluster(ctx: &Ctx<'_>) -> &'static str {
-    name(ctx.server.config.service_cidr.addr().is_ipv4())
+    name(ctx.cluster.service_cidr.addr().is_ipv4())
 }
 
 fn can_have_any(service: &Value) -> bool {

@@ -138,14 +138,14 @@ fn key(number: i64) -> Bytes {
 }
 
 async fn is_free(ctx: &Ctx<'_>, number: i64) -> Result<bool, Status> {
-    Ok(ctx.server.storage.get_local(&key(number)).await?.item.is_none())
+    Ok(ctx.cluster.storage.get_local(&key(number)).await?.item.is_none())
 }
 
 async fn check_free(ctx: &Ctx<'_>, name: &str, at: usize, number: i64) -> Result<(), Status> {
-    let (low, high) = ctx.server.config.node_ports;
+    let (low, high) = ctx.cluster.node_ports;
     let text = if number < i64::from(low) || number > i64::from(high) {
         format!("provided port is not in the valid range. The range of valid ports is {low}-{high}")
-    } else if ctx.server.storage.get_latest(&key(number)).await?.item.is_some() {
+    } else if ctx.cluster.storage.get_latest(&key(number)).await?.item.is_some() {
         ALLOCATED_ERROR.to_owned()
     } else {
         return Ok(());
@@ -161,7 +161,7 @@ fn invalid_port(name: &str, at: usize, number: i64, why: &str) -> Status {
 
 /// Finds a free port. If two writers choose the same one, one transaction fails and is retried.
 async fn find_free(ctx: &Ctx<'_>, taken: &BTreeSet<i64>) -> Result<i64, Status> {
-    let (low, high) = ctx.server.config.node_ports;
+    let (low, high) = ctx.cluster.node_ports;
     for _ in 0..RANDOM_ATTEMPTS {
         let number = i64::from(rand::rng().random_range(low..=high));
         if !taken.contains(&number) && is_free(ctx, number).await? {
@@ -169,7 +169,7 @@ async fn find_free(ctx: &Ctx<'_>, taken: &BTreeSet<i64>) -> Result<i64, Status> 
         }
     }
     // This replica may not know yet of the latest releases.
-    ctx.server.storage.barrier().await?;
+    ctx.cluster.storage.barrier().await?;
     for number in low..=high {
         let number = i64::from(number);
         if !taken.contains(&number) && is_free(ctx, number).await? {

@@ -1,6 +1,8 @@
 //! Connections to node agents, with this server's client certificate.
 
 use api::status::Status;
+use bytes::Bytes;
+use http_body_util::BodyExt;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::ServerName;
@@ -14,13 +16,16 @@ use tokio_rustls::TlsConnector;
 
 use crate::document;
 use crate::fields;
-use crate::server::Server;
-use crate::storage::keys;
+use crate::storage::{self, keys};
 
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Default port of agents.
 const DEFAULT_PORT: u64 = 10_250;
+/// Maximum number of bytes read from an error response.
+const MAX_ERROR_BYTES: usize = 16 * 1024;
+/// Timeout for reading an error response.
+const ERROR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Address of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,17 +36,30 @@ pub(crate) struct Address {
 }
 
 /// Client for node agents.
-pub(crate) struct Agents;
+pub(crate) struct Agents {
+    pub(super) storage: storage::Shared,
+    tls: ClientTls,
+    /// Types of a Node's addresses, in the order of preference.
+    address_types: Vec<String>,
+}
 
 impl Agents {
+    pub(crate) fn new(
+        storage: storage::Shared,
+        tls: ClientTls,
+        address_types: Vec<String>,
+    ) -> Self {
+        Self { storage, tls: ClientTls { alpn: vec!["http/1.1"], ..tls }, address_types }
+    }
+
     /// Reads the address of a node's agent.
-    pub(crate) async fn address(server: &Server, node: &str) -> Result<Address, Status> {
+    pub(crate) async fn address(&self, node: &str) -> Result<Address, Status> {
         let key = keys::object(&keys::folder("", "nodes"), "", node);
-        let item = server.storage.get_expected(&key).await?;
+        let item = self.storage.get_expected(&key).await?;
         let item = item.ok_or_else(|| Status::not_found("", "nodes", node))?;
         let node_object = document::decode(&item.value, item.revision)
             .map_err(|error| Status::internal(&error.to_string()))?;
-        address_of(&node_object, &server.config.agent_address_types).ok_or_else(|| {
+        address_of(&node_object, &self.address_types).ok_or_else(|| {
             let known = fields::list(&node_object, "/status/addresses").iter().map(|one| {
                 format!("{{{} {}}}", fields::text(one, "/type"), fields::text(one, "/address"))
             });
@@ -53,15 +71,12 @@ impl Agents {
     }
 
     /// Connects to an agent. The connection carries one request.
-    pub(crate) async fn connect(
-        server: &Server,
-        address: &Address,
-    ) -> Result<SendRequest<Body>, Status> {
+    pub(crate) async fn connect(&self, address: &Address) -> Result<SendRequest<Body>, Status> {
         let failed = |what: &str, error: &dyn std::fmt::Display| {
             let text = format!("error dialing backend: {what} {}: {error}", address.host);
             Status::new(500, "InternalError", &text)
         };
-        let tls = client_tls(server).load().map_err(|error| failed("TLS", &error))?;
+        let tls = self.tls.load().map_err(|error| failed("TLS", &error))?;
         let host = match address.host.parse::<IpAddr>() {
             Ok(ip) => ServerName::from(ip),
             Err(_) => ServerName::try_from(address.host.clone())
@@ -89,16 +104,6 @@ impl Agents {
     }
 }
 
-fn client_tls(server: &Server) -> ClientTls {
-    ClientTls {
-        ca: server.config.agent_ca.clone(),
-        cert: server.config.agent_client_cert.clone(),
-        key: server.config.agent_client_key.clone(),
-        alpn: vec!["http/1.1"],
-        ..ClientTls::default()
-    }
-}
-
 /// Address of the agent in a Node's status.
 fn address_of(node: &Value, types: &[String]) -> Option<Address> {
     let all = fields::list(node, "/status/addresses");
@@ -112,10 +117,35 @@ fn address_of(node: &Value, types: &[String]) -> Option<Address> {
     })
 }
 
+/// Reads the text of an error response; truncated at the size limit or timeout.
+pub(crate) async fn error_text<B>(mut body: B) -> String
+where
+    B: http_body::Body<Data = Bytes> + Unpin,
+{
+    let mut text = Vec::new();
+    let reading = async {
+        while let Some(Ok(frame)) = body.frame().await {
+            let data = frame.into_data().unwrap_or_default();
+            text.extend_from_slice(&data[..data.len().min(MAX_ERROR_BYTES - text.len())]);
+            if text.len() == MAX_ERROR_BYTES {
+                break;
+            }
+        }
+    };
+    if tokio::time::timeout(ERROR_TIMEOUT, reading).await.is_err() {
+        tracing::debug!("timeout while reading an error response of a node agent");
+    }
+    String::from_utf8_lossy(&text).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::{StreamExt, stream};
+    use http_body::Frame;
+    use http_body_util::StreamBody;
     use serde_json::json;
+    use std::convert::Infallible;
 
     #[test]
     fn agents_are_reached_at_the_internal_ip_and_kubelet_port() {
@@ -127,5 +157,15 @@ mod tests {
         assert_eq!(address_of(&node, &types), Some(wanted));
         assert_eq!(address_of(&node, &types[1..]).expect("an address").host, "n");
         assert_eq!(address_of(&json!({}), &types), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn error_responses_of_agents_are_truncated() {
+        let frame = |text: &'static str| Ok::<_, Infallible>(Frame::data(Bytes::from(text)));
+        assert_eq!(error_text(stdx::serve::full("no such container")).await, "no such container");
+        let endless = StreamBody::new(stream::repeat_with(|| frame("12345")));
+        assert_eq!(error_text(endless).await.len(), MAX_ERROR_BYTES);
+        let silent = stream::iter([frame("broken")]).chain(stream::pending());
+        assert_eq!(error_text(StreamBody::new(silent)).await, "broken");
     }
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::storage::{Error, Item, Shared};
+use super::{Error, Item, Reader, Shared};
 
 #[derive(Default)]
 pub(crate) struct Footprint {
@@ -22,7 +22,7 @@ impl Footprint {
     /// Reads a key like [`get_for_update`](crate::storage::Storage::get_for_update), and records its revision.
     pub(crate) async fn read(
         &self,
-        storage: &Shared,
+        storage: Reader<'_>,
         key: &Bytes,
         retry: bool,
     ) -> Result<Option<Item>, Error> {
@@ -54,13 +54,13 @@ impl Footprint {
     }
 
     /// Whether the request has certainly written nothing.
-    pub(super) fn is_repeatable(&self) -> bool {
+    pub(crate) fn is_repeatable(&self) -> bool {
         !self.has_written() && !self.is_in_doubt.load(Ordering::Relaxed)
     }
 
     /// Whether the request has written nothing, and has read an object that the cluster has changed since. The replica
     /// has then caught up.
-    pub(super) async fn is_outdated(&self, storage: &Shared) -> Result<bool, Error> {
+    pub(crate) async fn is_outdated(&self, storage: &Shared) -> Result<bool, Error> {
         let reads = std::mem::take(&mut *self.reads.lock());
         if reads.is_empty() || self.has_written() {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! A request for a resource as the verbs get it, and their result.
+//! A request for a resource as the verbs get it.
 
 use api::status::Status;
 use bytes::Bytes;
@@ -6,23 +6,22 @@ use http::{HeaderMap, header};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
-use stdx::serve::Body;
 
-use super::footprint::Footprint;
 use crate::{
+    admission::WarningRecorder,
     conversion, document,
     identity::UserInfo,
     kind::Kind,
     negotiate::{Form, Shape},
     request_info::RequestInfo,
-    server::Server,
-    storage::Item,
+    state::ServerState,
+    storage::{Item, Reader, footprint::Footprint},
     strategy::Ctx,
 };
 
 /// Authorized request for a resource.
 pub(crate) struct Call {
-    pub server: Arc<Server>,
+    pub server: Arc<ServerState>,
     pub info: RequestInfo,
     pub kind: Arc<Kind>,
     /// Authenticated user.
@@ -35,65 +34,15 @@ pub(crate) struct Call {
     pub warnings: Mutex<Vec<String>>,
     /// JSON pointers of the fields that the client sent as empty lists.
     pub empty_lists: Mutex<Vec<String>>,
-    /// Result of [`has_extensions`](crate::admission::has_extensions), once a verb has asked.
+    /// Result of [`has_extensions`](crate::rest::admission::has_extensions), once a verb has asked.
     pub has_extensions: OnceLock<bool>,
     /// Shared with derived requests.
     pub footprint: Arc<Footprint>,
 }
 
-/// Result of a verb.
-pub(crate) enum Payload {
-    /// Stored object.
-    Stored {
-        value: Bytes,
-        revision: i64,
-    },
-    Object(Value),
-    List(List),
-    Status(Box<Status>),
-    /// Streamed body.
-    Stream(Body),
-}
-
-/// List of stored objects.
-#[derive(Default)]
-pub(crate) struct List {
-    /// Stored bytes with revisions.
-    pub items: Vec<(Bytes, i64)>,
-    /// Storage keys, one for each item.
-    pub keys: Vec<Bytes>,
-    /// `metadata.resourceVersion`
-    pub revision: i64,
-    /// `metadata.continue`
-    pub continue_token: String,
-    /// `metadata.remainingItemCount`
-    pub remaining: Option<usize>,
-}
-
-/// Result of a verb with its HTTP status.
-pub(crate) struct Answer {
-    pub code: u16,
-    pub payload: Payload,
-}
-
-impl Answer {
-    pub(crate) fn object(value: Value) -> Self {
-        Self { code: 200, payload: Payload::Object(value) }
-    }
-
-    pub(crate) fn stored(value: Bytes, revision: i64) -> Self {
-        Self { code: 200, payload: Payload::Stored { value, revision } }
-    }
-
-    pub(crate) fn code(mut self, code: u16) -> Self {
-        self.code = code;
-        self
-    }
-}
-
 impl Call {
     pub(crate) fn new(
-        server: Arc<Server>,
+        server: Arc<ServerState>,
         info: RequestInfo,
         kind: Arc<Kind>,
         user: UserInfo,
@@ -120,8 +69,8 @@ impl Call {
     /// Context for strategies.
     pub(crate) fn ctx(&self, dry_run: bool) -> Ctx<'_> {
         Ctx {
-            server: &self.server,
-            kind: &self.kind,
+            cluster: self.server.cluster(),
+            resource: &self.kind.resource,
             user: &self.user,
             subresource: &self.info.subresource,
             headers: &self.headers,
@@ -168,7 +117,7 @@ impl Call {
 
     /// Reads an object that the request depends on: from this replica, unless it is missing there or this is a `retry`.
     pub(crate) async fn read(&self, key: &Bytes, retry: bool) -> Result<Option<Item>, Status> {
-        Ok(self.footprint.read(&self.server.storage, key, retry).await?)
+        Ok(self.footprint.read(Reader::new(&self.server.storage), key, retry).await?)
     }
 
     /// Decodes a stored object, converted to the version of this request.
@@ -216,5 +165,11 @@ impl Call {
     /// Namespace of the request's objects; empty for cluster scope.
     pub(crate) fn namespace(&self) -> &str {
         if self.kind.resource.namespaced { &self.info.namespace } else { "" }
+    }
+}
+
+impl WarningRecorder for Call {
+    fn add_warning(&self, text: String) {
+        self.warn(text);
     }
 }

@@ -1,14 +1,14 @@
 //! Forwards a request over a connection and returns the response; upgraded connections are copied in both directions.
 
 use api::status::Status;
-use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
-use std::time::Duration;
 use stdx::serve::Body;
+
+use crate::access::authenticate::TOKEN_PROTOCOL;
 
 /// Hop-by-hop headers. Those of an upgrade are added again.
 const HOP_BY_HOP: [HeaderName; 6] = [
@@ -19,11 +19,6 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     header::TRAILER,
     header::TRANSFER_ENCODING,
 ];
-
-/// Maximum number of bytes read from an error response.
-const MAX_ERROR_BYTES: usize = 16 * 1024;
-/// Timeout for reading an error response.
-const ERROR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Request to be forwarded.
 pub(crate) struct Passed {
@@ -78,31 +73,10 @@ pub(crate) async fn pass(to: SendRequest<Body>, passed: Passed) -> Result<Respon
     Ok(Response::from_parts(head, stdx::serve::empty()))
 }
 
-/// Reads the text of an error response; truncated at the size limit or timeout.
-pub(crate) async fn error_text<B>(mut body: B) -> String
-where
-    B: http_body::Body<Data = Bytes> + Unpin,
-{
-    let mut text = Vec::new();
-    let reading = async {
-        while let Some(Ok(frame)) = body.frame().await {
-            let data = frame.into_data().unwrap_or_default();
-            text.extend_from_slice(&data[..data.len().min(MAX_ERROR_BYTES - text.len())]);
-            if text.len() == MAX_ERROR_BYTES {
-                break;
-            }
-        }
-    };
-    if tokio::time::timeout(ERROR_TIMEOUT, reading).await.is_err() {
-        tracing::debug!("timeout while reading an error response of a node agent");
-    }
-    String::from_utf8_lossy(&text).into_owned()
-}
-
 /// Removes the user's token, with which the target could act as that user.
 fn remove_credentials(headers: &mut HeaderMap) {
     headers.remove(header::AUTHORIZATION);
-    let protocols = super::websocket::protocols(headers).join(", ");
+    let protocols = protocols(headers).join(", ");
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
     if !protocols.is_empty()
         && let Ok(protocols) = protocols.try_into()
@@ -130,13 +104,20 @@ fn without_hop_by_hop(headers: &HeaderMap) -> HeaderMap {
     kept
 }
 
+/// Subprotocols that a client offers, without its token.
+pub(crate) fn protocols(headers: &HeaderMap) -> Vec<String> {
+    let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
+    let names = lists.filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
+    names
+        .map(str::trim)
+        .filter(|name| !name.is_empty() && !name.starts_with(TOKEN_PROTOCOL))
+        .map(str::to_owned)
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::{StreamExt, stream};
-    use http_body::Frame;
-    use http_body_util::StreamBody;
-    use std::convert::Infallible;
 
     #[tokio::test]
     async fn the_target_gets_cookies_but_no_token() {
@@ -168,15 +149,5 @@ mod tests {
             "{head}"
         );
         assert!(!head.contains("secret"), "{head}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn error_responses_of_agents_are_truncated() {
-        let frame = |text: &'static str| Ok::<_, Infallible>(Frame::data(Bytes::from(text)));
-        assert_eq!(error_text(stdx::serve::full("no such container")).await, "no such container");
-        let endless = StreamBody::new(stream::repeat_with(|| frame("12345")));
-        assert_eq!(error_text(endless).await.len(), MAX_ERROR_BYTES);
-        let silent = stream::iter([frame("broken")]).chain(stream::pending());
-        assert_eq!(error_text(StreamBody::new(silent)).await, "broken");
     }
 }
