@@ -21,6 +21,7 @@ mod process_setup;
 mod proxy;
 mod scheduler;
 mod server;
+mod shell;
 mod snapshot;
 mod status;
 mod store;

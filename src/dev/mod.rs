@@ -164,7 +164,7 @@ fn announce(dir: &Dir, steps: &Steps, api: Duration) {
     let path = dir.path().display();
     terminal::line(format!("ready in {seconds:.2} s (API {api:.2} s): {path}/kubeconfig"));
     let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    terminal::note(format!("  use it:   {}", crate::env::setup_line(&program, dir.path())));
+    terminal::note(format!("  use it:   {}", crate::shell::setup_line(&program, dir.path())));
     terminal::note("  stop it:  Ctrl-C (keeps the data)");
 }
 

@@ -248,6 +248,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
+pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,9 +8,10 @@ use prost::Message as _;
 
 use crate::{
     Config, Error, Initial,
+    adapter::Raft,
     identity::Identity,
     log::LogStore,
-    types::{LogId, Membership, Node, Raft, StoredMembership, Vote},
+    types::{LogId, Membership, Node, StoredMembership, Vote},
     wire,
 };
 

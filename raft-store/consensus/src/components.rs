@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{
     Config, LeaderService, Reserve, StateMachine,
+    adapter::Raft,
     commit_delay::Groups,
     components::leadership_changes::Publishers,
     disk_space::DiskSpace,
@@ -31,7 +32,7 @@ use crate::{
     removed_members::RemovedMembers,
     replica::Replica,
     snapshot::blocking,
-    types::{LogId, Raft},
+    types::LogId,
 };
 
 /// Each component owns its state, and shares those that it uses.

@@ -2,7 +2,8 @@
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics};
 
-use crate::types::{Raft, TypeConfig};
+use crate::adapter::Raft;
+use crate::types::TypeConfig;
 
 /// The newest term and its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -12,8 +12,9 @@ use tokio::{
 
 use crate::{
     Error,
+    adapter::Raft,
     leadership::{Leader, Leadership},
-    types::{LogId, Membership, Raft},
+    types::{LogId, Membership},
 };
 
 /// Delay before a leader that rejected a request gets it again, unless leadership changes earlier.

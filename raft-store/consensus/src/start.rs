@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{
     Config, Error, Handle, Initial, LeaderService, StateMachine,
-    adapter::Adapter,
+    adapter::{Adapter, Raft},
     bootstrap,
     components::{Components, Foundation},
     discovery,
@@ -38,7 +38,7 @@ use crate::{
     net::{Factory, link::Links, service},
     precise_timer::PreciseTimer,
     task_group::TaskGroup,
-    types::{LogId, Raft},
+    types::LogId,
 };
 
 /// Log entries in one message to a follower.
