@@ -228,7 +228,7 @@ async fn write_object(
     }
     managers::record(&kind, &Subresource::None, old.as_ref(), &mut new, "kube-apiserver");
     let txn = Txn {
-        compares: vec![Compare::Revision(key.clone(), item.map_or(0, |item| item.revision))],
+        compares: vec![Compare::unchanged(key.clone(), item.as_ref())],
         puts: vec![(key, document::encode(&new), 0)],
         deletes: Vec::new(),
     };

@@ -60,23 +60,20 @@ async fn write_missing(server: &ServerState) -> Result<Option<usize>, Error> {
     let mut missing = Vec::new();
     for (key, value) in objects(server) {
         match server.storage.get_local(&key).await?.item {
-            None => missing.push((key, value, 0)),
+            None => missing.push((key, value, None)),
             Some(item) => {
                 let reconciled = reconcile(&item.value, &value);
-                missing.extend(reconciled.map(|value| (key, value, item.revision)));
+                missing.extend(reconciled.map(|value| (key, value, Some(item))));
             }
         }
     }
     let written = missing.len();
     for batch in missing.chunks(MAX_WRITES) {
-        let txn = Txn {
-            compares: batch
-                .iter()
-                .map(|(key, _, revision)| Compare::Revision(key.clone(), *revision))
-                .collect(),
-            puts: batch.iter().map(|(key, value, _)| (key.clone(), value.clone(), 0)).collect(),
-            deletes: Vec::new(),
-        };
+        let mut txn = Txn::default();
+        for (key, value, read) in batch {
+            txn.compares.push(Compare::unchanged(key.clone(), read.as_ref()));
+            txn.put(key.clone(), value.clone(), None);
+        }
         if let Outcome::Failed(_) = server.storage.txn(txn).await? {
             return Ok(None);
         }

@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub(crate) use self::reader::Reader;
 
 /// Error of a storage request.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The requested revision was compacted.
     #[error("required revision has been compacted")]
@@ -54,6 +54,12 @@ pub struct Item {
     pub revision: i64,
     /// Store lease that deletes the key when it expires; 0 is none.
     pub lease: i64,
+}
+
+impl Item {
+    pub(crate) fn lease(&self) -> Option<i64> {
+        (self.lease != 0).then_some(self.lease)
+    }
 }
 
 /// Result of reading one key.
@@ -103,6 +109,27 @@ pub enum Compare {
 }
 
 impl Compare {
+    /// The key doesn't exist.
+    pub(crate) fn absent(key: Bytes) -> Self {
+        Self::Revision(key, 0)
+    }
+
+    /// The key is as it was read: at the item's revision, or absent.
+    pub(crate) fn unchanged(key: Bytes, read: Option<&Item>) -> Self {
+        match read {
+            Some(item) => Self::Revision(key, item.revision),
+            None => Self::absent(key),
+        }
+    }
+
+    /// Whether the condition holds for the current item of its key.
+    pub(crate) fn holds(&self, current: Option<&Item>) -> bool {
+        match self {
+            Self::Revision(_, wanted) => current.map_or(0, |item| item.revision) == *wanted,
+            Self::Value(_, wanted) => current.is_some_and(|item| item.value == *wanted),
+        }
+    }
+
     pub fn key(&self) -> &Bytes {
         match self {
             Self::Revision(key, _) | Self::Value(key, _) => key,
@@ -119,6 +146,13 @@ pub struct Txn {
     pub puts: Vec<(Bytes, Bytes, i64)>,
     /// Keys to delete.
     pub deletes: Vec<Bytes>,
+}
+
+impl Txn {
+    /// Adds a write of a key, which ends with the store lease if there is one.
+    pub(crate) fn put(&mut self, key: Bytes, value: Bytes, lease: Option<i64>) {
+        self.puts.push((key, value, lease.unwrap_or(0)));
+    }
 }
 
 /// Result of a transaction.

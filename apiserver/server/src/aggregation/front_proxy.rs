@@ -124,7 +124,7 @@ async fn authority(storage: &Shared) -> Result<Authority, Error> {
         let made = Authority::create("front-proxy-ca").map_err(unusable)?;
         let value = json!({"cert": made.cert_pem(), "key": made.key_pem()}).to_string();
         let txn = Txn {
-            compares: vec![Compare::Revision(AUTHORITY.into(), 0)],
+            compares: vec![Compare::absent(AUTHORITY.into())],
             puts: vec![(AUTHORITY.into(), value.into(), 0)],
             deletes: Vec::new(),
         };

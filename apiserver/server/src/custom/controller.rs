@@ -125,7 +125,7 @@ async fn write(
                 let old = entry.object();
                 managers::record(&kind, &Subresource::Status, Some(&old), new, "kube-apiserver");
             }
-            txn.puts.push((key, document::encode(new), 0));
+            txn.put(key, document::encode(new), None);
         }
         None => txn.deletes.push(key),
     }

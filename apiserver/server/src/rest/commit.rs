@@ -21,6 +21,8 @@ pub(crate) enum Committed {
         /// Stored bytes, if the object was written and is stored in the request's version.
         value: Option<Bytes>,
     },
+    /// Nothing was written: this is a dry run, or the store has these bytes already.
+    Skipped,
     /// Another client has changed the object.
     Moved,
     /// Another client has taken something that the kind added, such as an address.
@@ -30,8 +32,7 @@ pub(crate) enum Committed {
 /// Object to write.
 pub(crate) struct Write<'a> {
     pub key: Bytes,
-    /// New object; `None` deletes it. Of an object to create, only the metadata may be left after any outcome
-    /// but [`Committed::Stored`] without bytes.
+    /// New object; `None` deletes it. The kind may add to it, such as an allocated address.
     pub new: Option<&'a mut Value>,
     /// Managed fields of the new object, if they are [apart](crate::managers) from it.
     pub entries: Option<&'a str>,
@@ -56,14 +57,13 @@ pub(crate) async fn commit(
 ) -> Result<Committed, Status> {
     let Write { key, mut new, entries, old, with } = write;
     let (storage, (item, old)) = (&call.server.storage, old.unzip());
-    let revision = item.map_or(0, |item| item.revision);
     let (mut txn, review) = match with {
         With::Nothing => (Txn::default(), None),
         With::Quotas(review) => (Txn::default(), Some(review)),
         With::Txn(txn) => (txn, None),
     };
     let conditions = Conditions {
-        object: Compare::Revision(key.clone(), revision),
+        object: Compare::unchanged(key.clone(), item),
         fence: fence::compare(&call.headers)?,
         definition: call.kind.custom.as_ref().filter(|_| new.is_some()).map(CustomKind::guard),
     };
@@ -76,9 +76,9 @@ pub(crate) async fn commit(
     if let Some(object) = new.as_deref_mut() {
         let bytes = encode(&call.kind, object, entries).await?;
         if item.is_some_and(|item| item.value == bytes) && !storage.is_stale(&key).await? {
-            return Ok(Committed::Stored { revision, value: None });
+            return Ok(Committed::Skipped);
         }
-        txn.puts.push((key.clone(), bytes.clone(), store_lease(call, ctx, item).await?));
+        txn.put(key.clone(), bytes.clone(), store_lease(call, ctx, item).await?);
         value = Some(bytes).filter(|_| call.kind.converter.is_none());
     } else {
         txn.deletes.push(key.clone());
@@ -90,16 +90,7 @@ pub(crate) async fn commit(
     };
     if ctx.dry_run {
         let exists = item.is_none() && storage.get_latest(&key).await?.item.is_some();
-        return Ok(if exists {
-            Committed::Moved
-        } else {
-            Committed::Stored { revision, value: None }
-        });
-    }
-    let is_needed = value.is_none() || old.is_some() || charge.is_some();
-    if let Some(Value::Object(fields)) = new.as_deref_mut().filter(|_| !is_needed) {
-        // The next request gets this memory while it is still in the processor's cache.
-        fields.retain(|name, _| name == "metadata");
+        return Ok(if exists { Committed::Moved } else { Committed::Skipped });
     }
     loop {
         let mut whole = txn.clone();
@@ -147,10 +138,7 @@ impl Conditions {
 /// Conditions that don't hold for the items of [`Outcome::Failed`].
 fn failed<'t>(txn: &'t Txn, current: &[Option<Item>]) -> Vec<&'t Compare> {
     let pairs = txn.compares.iter().zip(current);
-    let failed = pairs.filter(|(compare, item)| match compare {
-        Compare::Revision(_, wanted) => item.as_ref().map_or(0, |item| item.revision) != *wanted,
-        Compare::Value(_, wanted) => item.as_ref().is_none_or(|item| item.value != *wanted),
-    });
+    let failed = pairs.filter(|(compare, item)| !compare.holds(item.as_ref()));
     failed.map(|(compare, _)| compare).collect()
 }
 
@@ -176,11 +164,15 @@ async fn encode(kind: &Kind, object: &mut Value, entries: Option<&str>) -> Resul
 }
 
 /// Store lease of an object: kinds with a TTL get one at creation and keep it.
-async fn store_lease(call: &Call, ctx: &Ctx<'_>, old: Option<&Item>) -> Result<i64, Status> {
+async fn store_lease(
+    call: &Call,
+    ctx: &Ctx<'_>,
+    old: Option<&Item>,
+) -> Result<Option<i64>, Status> {
     match i64::from(call.server.config.event_ttl_seconds) {
         seconds @ 1.. if call.kind.strategy.rules().expires && old.is_none() && !ctx.dry_run => {
-            Ok(call.server.storage.lease(seconds).await?)
+            Ok(Some(call.server.storage.lease(seconds).await?))
         }
-        _ => Ok(old.map_or(0, |item| item.lease)),
+        _ => Ok(old.and_then(Item::lease)),
     }
 }

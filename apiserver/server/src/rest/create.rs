@@ -78,11 +78,10 @@ pub(crate) async fn run(
                 return Ok(Answer::stored(value, revision).code(201));
             }
             Committed::Stored { revision, value: None } => {
-                if !ctx.dry_run {
-                    document::set_revision(&mut object, revision);
-                }
+                document::set_revision(&mut object, revision);
                 return Ok(Answer::object(object).code(201));
             }
+            Committed::Skipped => return Ok(Answer::object(object).code(201)),
             Committed::Moved if is_generated => last = Some(exists(call, &object, None)),
             Committed::Moved => {
                 let current = call.server.storage.get_local(&key).await?.item;

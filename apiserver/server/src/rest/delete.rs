@@ -216,18 +216,11 @@ pub(crate) async fn attempt(
     let target = (!gone).then_some(&mut new);
     let write = Write { key, new: target, entries: None, old: Some((item, old)), with };
     match commit::commit(call, ctx, write).await? {
-        Committed::Stored { revision, .. } if cut => {
-            document::set_revision(&mut new, revision);
-            Ok(Attempted::Marked(new))
-        }
-        Committed::Stored { revision, .. } => {
-            if !ctx.dry_run {
-                document::set_revision(&mut new, revision);
-            }
-            Ok(Attempted::Deleted(Deleted { object: new, gone }))
-        }
-        Committed::Moved | Committed::Busy => Ok(Attempted::Moved),
+        Committed::Stored { revision, .. } => document::set_revision(&mut new, revision),
+        Committed::Skipped => {}
+        Committed::Moved | Committed::Busy => return Ok(Attempted::Moved),
     }
+    Ok(if cut { Attempted::Marked(new) } else { Attempted::Deleted(Deleted { object: new, gone }) })
 }
 
 /// Marks an object for deletion. Returns it and whether it has changed.

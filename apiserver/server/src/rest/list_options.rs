@@ -162,6 +162,11 @@ pub(crate) fn integer(query: &Query, key: &str) -> Result<Option<i64>, Status> {
 
 /// Parses a resourceVersion; empty is 0. The error is only the message, because the status differs by verb.
 pub(crate) fn revision(text: &str) -> Result<i64, String> {
+    parse_revision(text).map_err(|why| format!("resourceVersion: Invalid value: {text:?}: {why}"))
+}
+
+/// [`revision`] with only the parser's words in the error.
+pub(super) fn parse_revision(text: &str) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
     }
@@ -170,9 +175,7 @@ pub(crate) fn revision(text: &str) -> Result<i64, String> {
         Ok(revision) if digits => Ok(i64::try_from(revision).unwrap_or(i64::MAX)),
         _ => {
             let why = if digits { "value out of range" } else { "invalid syntax" };
-            Err(format!(
-                "resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {why}"
-            ))
+            Err(format!("strconv.ParseUint: parsing {text:?}: {why}"))
         }
     }
 }

@@ -67,9 +67,10 @@ pub(crate) async fn patch(call: &Call) -> Result<Answer, Status> {
         Patcher { call, kind: input::kind(call), options: &options, manager, patch, problems };
     let creates = apply && call.info.subresource.is_none();
     for _ in 0..update::ATTEMPTS {
-        match update::run(call, &patcher, &options).await {
-            Err(status) if creates && status == call.not_found() => {}
-            other => return other,
+        match update::run(call, &patcher, &options).await? {
+            Some(answer) => return Ok(answer),
+            None if creates => {}
+            None => return Err(call.not_found()),
         }
         match patcher.create().await {
             // Another client has created the object since: patch it.

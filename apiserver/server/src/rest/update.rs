@@ -100,9 +100,10 @@ pub(crate) async fn replace(
     let upsert = rules.create_on_update && call.info.subresource.is_none();
     let replace = Replace { object, manager };
     for _ in 0..ATTEMPTS {
-        match run(call, &replace, options).await {
-            Err(status) if upsert && status == call.not_found() => {}
-            other => return other,
+        match run(call, &replace, options).await? {
+            Some(answer) => return Ok(answer),
+            None if upsert => {}
+            None => return Err(call.not_found()),
         }
         check_precondition(call, &replace.object, &Value::Null, "uid", options.dry_run)?;
         let mut object = replace.object.clone();
@@ -118,18 +119,18 @@ pub(crate) async fn replace(
     Err(conflict(call))
 }
 
-/// Reads, changes and writes an object; retries on conflict.
+/// Reads, changes and writes an object; retries on conflict. `None` if the object doesn't exist.
 pub(crate) async fn run(
     call: &Call,
     transform: &dyn Transform,
     options: &WriteOptions,
-) -> Result<Answer, Status> {
+) -> Result<Option<Answer>, Status> {
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
     let mut attempts = Attempts::of(call);
     while attempts.next().await {
         let item = call.read(&key, attempts.is_retry()).await?;
-        let item = item.ok_or_else(|| call.not_found())?;
+        let Some(item) = item else { return Ok(None) };
         let is_apart = transform.leaves_managed_fields(ctx.subresource)
             && *ctx.subresource != Subresource::Scale
             && before::may_be_apart(call, ctx.dry_run);
@@ -141,7 +142,7 @@ pub(crate) async fn run(
         };
         let current = Current { item: &item, object, entries };
         if let Some(answer) = once(call, &ctx, &key, &current, transform).await? {
-            return Ok(answer);
+            return Ok(Some(answer));
         }
     }
     Err(conflict(call))
@@ -281,19 +282,18 @@ async fn once(
         old: Some((item, old)),
         with: With::Quotas(&review),
     };
-    let committed = commit::commit(call, ctx, write).await?;
-    match committed {
+    let revision = match commit::commit(call, ctx, write).await? {
         Committed::Stored { revision, value: Some(value) } => {
-            Ok(Some(Answer::stored(value, revision)))
+            return Ok(Some(Answer::stored(value, revision)));
         }
-        Committed::Stored { revision, value: None } => {
-            managers::attach(&mut new, entries);
-            document::set_revision(&mut new, revision);
-            Ok(Some(Answer::object(new)))
-        }
-        Committed::Moved if transform.pinned() => Err(conflict(call)),
-        Committed::Moved | Committed::Busy => Ok(None),
-    }
+        Committed::Stored { revision, value: None } => revision,
+        Committed::Skipped => item.revision,
+        Committed::Moved if transform.pinned() => return Err(conflict(call)),
+        Committed::Moved | Committed::Busy => return Ok(None),
+    };
+    managers::attach(&mut new, entries);
+    document::set_revision(&mut new, revision);
+    Ok(Some(Answer::object(new)))
 }
 
 /// Whether this write removes the object, because it was marked for deletion and nothing holds it any more.
@@ -352,10 +352,7 @@ fn check_revision(new: &Value, old: &Value, transform: &dyn Transform) -> Result
     if !transform.pinned() || given.is_empty() || given == "0" {
         return Ok(Fresh::Yes);
     }
-    super::list_options::revision(given).map_err(|text| {
-        let why = text.find("strconv").map_or(text.as_str(), |at| &text[at..]);
-        Status::new(500, "", why)
-    })?;
+    super::list_options::parse_revision(given).map_err(|why| Status::new(500, "", &why))?;
     if given == fields::text(old, "/metadata/resourceVersion") {
         Ok(Fresh::Yes)
     } else {

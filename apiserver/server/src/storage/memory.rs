@@ -1,6 +1,6 @@
 //! In-memory storage for tests. It keeps all revisions until compaction; leases expire only when revoked.
 
-use super::{Batch, Compare, Error, Event, Got, Item, Outcome, Page, Range, Storage, Txn, Watch};
+use super::{Batch, Error, Event, Got, Item, Outcome, Page, Range, Storage, Txn, Watch};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -100,10 +100,8 @@ impl Storage for Memory {
         let mut state = self.state.lock();
         let current: Vec<Option<Item>> =
             txn.compares.iter().map(|compare| state.at(compare.key(), state.revision)).collect();
-        let holds = txn.compares.iter().zip(&current).all(|(compare, item)| match compare {
-            Compare::Revision(_, wanted) => item.as_ref().map_or(0, |i| i.revision) == *wanted,
-            Compare::Value(_, wanted) => item.as_ref().is_some_and(|i| i.value == *wanted),
-        });
+        let holds =
+            txn.compares.iter().zip(&current).all(|(compare, item)| compare.holds(item.as_ref()));
         if !holds {
             return Ok(Outcome::Failed(current));
         }

@@ -46,7 +46,7 @@ impl Strategy for Lease {
             match new.map(term) {
                 None => txn.deletes.push(key),
                 Some(term) if old.map(self::term) != Some(term.clone()) => {
-                    txn.puts.push((key, term.into(), 0));
+                    txn.put(key, term.into(), None);
                 }
                 Some(_) => {}
             }

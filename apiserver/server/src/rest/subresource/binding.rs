@@ -94,7 +94,7 @@ async fn bind(
             with: With::Nothing,
         };
         match commit::commit(call, &ctx, write).await? {
-            Committed::Stored { .. } => return Ok(done()),
+            Committed::Stored { .. } | Committed::Skipped => return Ok(done()),
             Committed::Moved | Committed::Busy => {}
         }
     }

@@ -53,7 +53,7 @@ async fn acquire(storage: &Etcd) -> Result<Option<i64>, Error> {
     }
     let lease = storage.lease(LEASE_TTL).await?;
     let txn = Txn {
-        compares: vec![Compare::Revision(key.clone(), 0)],
+        compares: vec![Compare::absent(key.clone())],
         puts: vec![(key, Bytes::new(), lease)],
         deletes: Vec::new(),
     };

@@ -98,8 +98,8 @@ fn add_ip_address(service: &Value, ip: &str, txn: &mut Txn) {
         };
         update.record(None, &mut object);
     }
-    txn.compares.push(Compare::Revision(key(ip), 0));
-    txn.puts.push((key(ip), document::encode(&object), 0));
+    txn.compares.push(Compare::absent(key(ip)));
+    txn.put(key(ip), document::encode(&object), None);
 }
 
 /// Finds a free address. If two writers choose the same one, one transaction fails and is retried.

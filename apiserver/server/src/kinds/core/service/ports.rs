@@ -101,8 +101,8 @@ pub(super) async fn allocate(
     let name = fields::text(new, "/metadata/name");
     let owner = format!("{}/{name}", fields::text(new, "/metadata/namespace"));
     for number in allocated(new).difference(&held) {
-        txn.compares.push(Compare::Revision(key(*number), 0));
-        txn.puts.push((key(*number), owner.clone().into(), 0));
+        txn.compares.push(Compare::absent(key(*number)));
+        txn.put(key(*number), owner.clone().into(), None);
     }
     let kept = allocated(new);
     txn.deletes.extend(held.difference(&kept).map(|number| key(*number)));
