@@ -288,7 +288,10 @@ async fn resource(
 ) -> Result<Response<Body>, Status> {
     let mut kinds = server.kinds.load_full();
     if kinds.get(&info.group, &info.version, &info.resource).is_none() && info.group.contains('.') {
-        Box::pin(server.custom.catch_up(&info.group, &info.resource)).await;
+        if let Err(status) = Box::pin(server.custom.catch_up(&info.group, &info.resource)).await {
+            body::drain(request.body).await;
+            return Err(status);
+        }
         kinds = server.kinds.load_full();
     }
     let Authenticated { parts, body, peer, user } = request;

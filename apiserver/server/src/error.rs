@@ -58,3 +58,14 @@ impl From<storage::Error> for Status {
 pub(crate) fn no_such_resource() -> Status {
     Status::new(404, "NotFound", "the server could not find the requested resource")
 }
+
+/// 503 for a request that can't be decided because a read of the store has failed. Clients would take a 401, 403 or 404
+/// for final. The cause is only logged, because the client may be unknown.
+pub(crate) fn failed_read(purpose: &str, error: &storage::Error) -> Status {
+    tracing::warn!(%error, purpose, "read of the store failed");
+    Status::new(
+        503,
+        "ServiceUnavailable",
+        &format!("{purpose} failed: the store could not be read"),
+    )
+}

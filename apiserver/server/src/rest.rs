@@ -71,9 +71,12 @@ pub(crate) async fn serve(call: &Call) -> Response<Body> {
         if !answer.as_ref().is_err_and(custom::is_outdated) {
             break;
         }
-        let Some(again) = with_present_definition(call).await else {
-            answer = Err(call.not_found());
-            break;
+        let again = match with_present_definition(call).await {
+            Ok(again) => again,
+            Err(status) => {
+                answer = Err(status);
+                break;
+            }
         };
         call.warnings.lock().truncate(warnings);
         answer = Box::pin(self::answer(&again)).await;
@@ -121,11 +124,11 @@ async fn attempt(call: &Call) -> Result<Answer, Status> {
 }
 
 /// Repeats a request for the kind as its definition is now.
-async fn with_present_definition(call: &Call) -> Option<Call> {
+async fn with_present_definition(call: &Call) -> Result<Call, Status> {
     let (server, info) = (&call.server, &call.info);
-    server.custom.catch_up(&info.group, &info.resource).await;
-    let kind = server.kinds.load().get(&info.group, &info.version, &info.resource)?;
-    Some(call.derived(kind, info.clone()))
+    server.custom.catch_up(&info.group, &info.resource).await?;
+    let kind = server.kinds.load().get(&info.group, &info.version, &info.resource);
+    Ok(call.derived(kind.ok_or_else(|| call.not_found())?, info.clone()))
 }
 
 /// Keeps a 503 from inviting a retry when the request has already written something, or has waited long.

@@ -2,7 +2,7 @@
 //!
 //! [`table`] has a row per method, in upstream's order: cheap local checks come before calls to other servers. The first
 //! row that recognizes the credentials decides. If all rows reject them, the response is 401: a request with invalid
-//! credentials is never anonymous.
+//! credentials is never anonymous. If none accepts them and one could not read the store, it is 503.
 
 use api::status::Status;
 use base64::Engine;
@@ -14,7 +14,7 @@ use stdx::serve::PeerInfo;
 
 use super::Access;
 use super::anonymous::Anonymous;
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use super::bootstrap_tokens::BootstrapTokens;
 use super::client_certificates::ClientCertificates;
 use super::configuration::Settings;
@@ -23,7 +23,7 @@ use super::request_header::RequestHeader;
 use super::static_tokens::StaticTokens;
 use super::token_webhook::TokenWebhook;
 use super::tokens::Tokens;
-use crate::error::Error;
+use crate::error::{Error, failed_read};
 use crate::identity::UserInfo;
 use crate::storage;
 
@@ -33,19 +33,12 @@ pub(crate) const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io."
 /// Warning for an Authorization header with extra blanks.
 pub(crate) const EXTRA_SPACE: &str = "the provided Authorization header contains extra space before the bearer token, and is ignored";
 
-/// Rejected credentials, with the reasons of the authenticators that recognized them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Refused(pub Vec<String>);
-
-impl std::error::Error for Refused {}
-
-impl std::fmt::Display for Refused {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.0.as_slice() {
-            [] => f.write_str("invalid bearer token"),
-            reasons => write!(f, "[invalid bearer token, {}]", reasons.join(", ")),
-        }
-    }
+/// Error with the reasons of all authenticators that recognized the credentials.
+fn rejection(reasons: &[String]) -> AuthenticationError {
+    AuthenticationError::Invalid(match reasons {
+        [] => "invalid bearer token".to_owned(),
+        reasons => format!("[invalid bearer token, {}]", reasons.join(", ")),
+    })
 }
 
 /// Authenticators in order. Methods that aren't configured are missing.
@@ -92,18 +85,25 @@ impl Authenticators {
     }
 
     /// Asks all rows; `None` if none recognizes the credentials.
-    async fn ask(&self, credentials: &Credentials<'_>) -> Result<Option<Reviewed>, Refused> {
-        let mut reasons = Vec::new();
+    async fn ask(
+        &self,
+        credentials: &Credentials<'_>,
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
+        let (mut reasons, mut unread) = (Vec::new(), None);
         for row in &self.rows {
             match row.authenticate(credentials).await {
                 Ok(None) => {}
                 Ok(Some(reviewed)) => return Ok(Some(reviewed)),
-                Err(reason) => reasons.push(reason),
+                Err(AuthenticationError::Invalid(reason)) => reasons.push(reason),
+                Err(AuthenticationError::Storage(error)) => unread = Some(error),
             }
+        }
+        if let Some(error) = unread {
+            return Err(error.into());
         }
         match reasons.is_empty() && credentials.token.is_none() {
             true => Ok(None),
-            false => Err(Refused(reasons)),
+            false => Err(rejection(&reasons)),
         }
     }
 }
@@ -114,7 +114,7 @@ impl Access {
         &self.authenticators.audiences
     }
 
-    /// Returns the user of a request, or 401. Invalid credentials are rejected and never treated as anonymous.
+    /// Returns the user of a request, 401 or 503. Invalid credentials are rejected and never treated as anonymous.
     pub(crate) async fn authenticate(
         &self,
         parts: &Parts,
@@ -135,7 +135,8 @@ impl Access {
                 Ok(UserInfo::anonymous())
             }
             Ok(None) => Err(unauthorized()),
-            Err(error) => {
+            Err(AuthenticationError::Storage(error)) => Err(failed_read("authentication", &error)),
+            Err(AuthenticationError::Invalid(error)) => {
                 tracing::debug!(%error, addr = ?peer.addr, "credentials rejected");
                 Err(unauthorized())
             }
@@ -147,7 +148,7 @@ impl Access {
         &self,
         token: &str,
         audiences: &[String],
-    ) -> Result<Reviewed, Refused> {
+    ) -> Result<Reviewed, AuthenticationError> {
         let own_audiences = &self.authenticators.audiences;
         let credentials = Credentials {
             headers: &HeaderMap::new(),
@@ -156,7 +157,7 @@ impl Access {
             audiences: if audiences.is_empty() { own_audiences } else { audiences },
             own_audiences,
         };
-        self.authenticators.ask(&credentials).await?.ok_or_else(Refused::default)
+        self.authenticators.ask(&credentials).await?.ok_or_else(|| rejection(&[]))
     }
 }
 

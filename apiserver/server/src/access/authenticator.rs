@@ -5,6 +5,7 @@ use http::HeaderMap;
 use rustls_pki_types::CertificateDer;
 
 use crate::identity::UserInfo;
+use crate::storage;
 
 /// Key in `extra` with the fingerprint of the credentials.
 pub(crate) const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
@@ -41,10 +42,29 @@ pub(crate) struct Reviewed {
     pub audiences: Vec<String>,
 }
 
+/// Failure of an authenticator that has recognized the credentials.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AuthenticationError {
+    /// The credentials are rejected, for this reason.
+    #[error("{0}")]
+    Invalid(String),
+    /// The credentials may be valid: an object that they depend on could not be read.
+    #[error(transparent)]
+    Storage(#[from] storage::Error),
+}
+
+impl From<String> for AuthenticationError {
+    fn from(reason: String) -> Self {
+        Self::Invalid(reason)
+    }
+}
+
 /// Method of authentication.
 #[async_trait]
 pub(crate) trait Authenticator: Send + Sync {
-    /// Returns the user; `None` if there are no credentials for this method. The error is the reason for rejecting them.
-    async fn authenticate(&self, credentials: &Credentials<'_>)
-    -> Result<Option<Reviewed>, String>;
+    /// Returns the user; `None` if there are no credentials for this method.
+    async fn authenticate(
+        &self,
+        credentials: &Credentials<'_>,
+    ) -> Result<Option<Reviewed>, AuthenticationError>;
 }

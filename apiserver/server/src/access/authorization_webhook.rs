@@ -95,7 +95,13 @@ fn answer(response: &Value) -> Verdict {
         true => "webhook subject access review returned both allow and deny response",
         false => "",
     };
-    Verdict { allowed: allowed && !denied, denied, reason, error: error.to_owned() }
+    Verdict {
+        allowed: allowed && !denied,
+        denied,
+        reason,
+        error: error.to_owned(),
+        failed_read: None,
+    }
 }
 
 /// Whether a client can't fill the cache with long attributes.

@@ -92,7 +92,7 @@ impl Chain {
 
     /// Authorizes a request of a user who isn't a member of `system:masters`.
     async fn decide(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Verdict {
-        let (mut reasons, mut errors) = (Vec::new(), Vec::new());
+        let (mut reasons, mut errors, mut failed_read) = (Vec::new(), Vec::new(), None);
         for one in self.authorizers.get().iter() {
             let verdict = one.mode.decide(user, wanted).await;
             if verdict.allowed || verdict.denied {
@@ -104,6 +104,7 @@ impl Chain {
             if !verdict.error.is_empty() {
                 errors.push(verdict.error);
             }
+            failed_read = failed_read.or(verdict.failed_read);
         }
         // An external etcd tells the progress of watches too seldom.
         if self.storage.member() != 0 {
@@ -118,16 +119,18 @@ impl Chain {
             [one] => one.clone(),
             many => format!("[{}]", many.join(", ")),
         };
-        Verdict { reason: reasons.join("\n"), error, ..Verdict::default() }
+        Verdict { reason: reasons.join("\n"), error, failed_read, ..Verdict::default() }
     }
 
-    /// Asks the authorizers that decide by stored objects again, with all writes so far.
+    /// Asks the authorizers that decide by stored objects again, with all writes so far. `None` if they still
+    /// refuse.
     async fn allow_after_catching_up(
         &self,
         user: &UserInfo,
         wanted: &Attributes<'_>,
     ) -> Option<Verdict> {
         let revision = self.storage.barrier().await.ok()?;
+        let mut undecided = None;
         for one in self.authorizers.get().iter() {
             match &one.mode {
                 Mode::Rbac(rbac) => rbac.reach(revision).await,
@@ -138,8 +141,11 @@ impl Chain {
             if verdict.allowed {
                 return Some(verdict);
             }
+            if verdict.failed_read.is_some() {
+                undecided = Some(verdict);
+            }
         }
-        None
+        undecided
     }
 }
 

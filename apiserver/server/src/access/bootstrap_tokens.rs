@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use crate::document;
 use crate::fields;
 use crate::identity::UserInfo;
@@ -24,22 +24,17 @@ impl BootstrapTokens {
     }
 
     /// Returns the user of a token; `None` for text in another format and for unknown or expired tokens.
-    async fn user(&self, text: &str) -> Option<UserInfo> {
-        let token: Token = text.parse().ok()?;
+    async fn user(&self, text: &str) -> Result<Option<UserInfo>, storage::Error> {
+        let Ok(token) = text.parse::<Token>() else { return Ok(None) };
         let key = keys::object(&keys::folder("", "secrets"), NAMESPACE, &token.secret_name());
-        let item = match self.storage.get_expected(&key).await {
-            Ok(item) => item?,
-            Err(error) => {
-                tracing::debug!(%error, id = token.id, "Secret of a bootstrap token not read");
-                return None;
-            }
-        };
-        let secret = document::decode(&item.value, item.revision).ok()?;
+        let item = self.storage.get_expected(&key).await?;
+        let secret = item.and_then(|item| document::decode(&item.value, item.revision).ok());
+        let Some(secret) = secret else { return Ok(None) };
         match user(&secret, &token) {
-            Ok(user) => Some(user),
+            Ok(user) => Ok(Some(user)),
             Err(reason) => {
                 tracing::debug!(id = token.id, reason, "bootstrap token rejected");
-                None
+                Ok(None)
             }
         }
     }
@@ -50,9 +45,9 @@ impl Authenticator for BootstrapTokens {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(token) = credentials.token else { return Ok(None) };
-        Ok(self.user(token).await.and_then(|user| credentials.accept(user)))
+        Ok(self.user(token).await?.and_then(|user| credentials.accept(user)))
     }
 }
 

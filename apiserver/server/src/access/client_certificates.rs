@@ -10,7 +10,10 @@ use std::time::Duration;
 use stdx::tls::ClientVerifier;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
+use super::authenticator::AuthenticationError::Invalid;
+use super::authenticator::{
+    AuthenticationError, Authenticator, CREDENTIAL_ID, Credentials, Reviewed,
+};
 use crate::document;
 use crate::identity::UserInfo;
 use crate::storage::{self, keys};
@@ -34,7 +37,7 @@ impl ClientCertificates {
     }
 
     /// Rejects a certificate whose Node was deleted, or replaced if there is a uid.
-    async fn check_node(&self, name: &str, uid: Option<&str>) -> Result<(), String> {
+    async fn check_node(&self, name: &str, uid: Option<&str>) -> Result<(), AuthenticationError> {
         let key = keys::object(&keys::folder("", "nodes"), "", name);
         let is_bound = |node: &storage::Item| {
             let real = || document::text_at(&node.value, "metadata.uid");
@@ -45,12 +48,12 @@ impl ClientCertificates {
                 NODE_ATTEMPTS => self.storage.get_latest(&key).await,
                 _ => self.storage.get_local(&key).await,
             };
-            if got.map_err(|error| error.to_string())?.item.as_ref().is_some_and(is_bound) {
+            if got?.item.as_ref().is_some_and(is_bound) {
                 return Ok(());
             }
             tokio::time::sleep(NODE_RETRY_DELAY).await;
         }
-        Err(format!("the certificate was revoked by the deletion of node {name:?}"))
+        Err(Invalid(format!("the certificate was revoked by the deletion of node {name:?}")))
     }
 }
 
@@ -59,7 +62,7 @@ impl Authenticator for ClientCertificates {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(certificate) = credentials.certificates.first() else { return Ok(None) };
         self.verifier.verify(credentials.certificates).map_err(|error| error.to_string())?;
         let Some(user) = user(certificate)? else { return Ok(None) };

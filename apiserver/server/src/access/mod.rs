@@ -43,7 +43,7 @@ use self::node::Nodes;
 use self::rbac::Rbac;
 use self::tokens::Tokens;
 use crate::attributes::Attributes;
-use crate::error::Error;
+use crate::error::{Error, failed_read};
 use crate::identity::UserInfo;
 use crate::request_info::RequestInfo;
 use crate::storage;
@@ -89,6 +89,8 @@ pub(crate) enum Decision {
     NoOpinion,
     /// This authorizer doesn't allow the request, for this reason or because of this error. Others still may.
     Denied(String),
+    /// An object that the decision depends on could not be read.
+    FailedRead(storage::Error),
 }
 
 /// Decision about a request.
@@ -101,6 +103,18 @@ pub(crate) struct Verdict {
     pub reason: String,
     /// Errors during evaluation; may be empty.
     pub error: String,
+    /// Read of the store without whose failure the request might have been allowed.
+    pub failed_read: Option<storage::Error>,
+}
+
+impl Verdict {
+    fn enforce(&self, user: &UserInfo, wanted: &Attributes<'_>) -> Result<(), Status> {
+        match &self.failed_read {
+            _ if self.allowed => Ok(()),
+            Some(error) => Err(failed_read("authorization", error)),
+            None => Err(forbidden(user, wanted, &self.reason)),
+        }
+    }
 }
 
 impl From<Decision> for Verdict {
@@ -109,6 +123,13 @@ impl From<Decision> for Verdict {
             Decision::Allow(reason) => (true, reason),
             Decision::NoOpinion => (false, String::new()),
             Decision::Denied(reason) => (false, reason),
+            Decision::FailedRead(error) => {
+                return Self {
+                    error: error.to_string(),
+                    failed_read: Some(error),
+                    ..Self::default()
+                };
+            }
         };
         Self { allowed, reason, ..Self::default() }
     }
@@ -133,7 +154,7 @@ impl Access {
         let wanted = Attributes::of(info);
         let verdict = self.decide(user, &wanted).await;
         crate::audit::authorized(verdict.allowed, &verdict.reason);
-        if verdict.allowed { Ok(()) } else { Err(forbidden(user, &wanted, &verdict.reason)) }
+        verdict.enforce(user, &wanted)
     }
 
     /// Returns 403 unless these attributes are allowed.
@@ -142,11 +163,7 @@ impl Access {
         user: &UserInfo,
         wanted: &Attributes<'_>,
     ) -> Result<(), Status> {
-        let verdict = self.decide(user, wanted).await;
-        if verdict.allowed {
-            return Ok(());
-        }
-        Err(forbidden(user, wanted, &verdict.reason))
+        self.decide(user, wanted).await.enforce(user, wanted)
     }
 }
 

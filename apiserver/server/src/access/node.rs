@@ -16,7 +16,7 @@ use super::{Attributes, Decision};
 use crate::document;
 use crate::fields;
 use crate::identity::UserInfo;
-use crate::storage::{Shared, keys};
+use crate::storage::{Error, Shared, keys};
 
 /// Namespace of the nodes' Leases.
 const LEASE_NAMESPACE: &str = "kube-node-lease";
@@ -119,43 +119,69 @@ impl Nodes {
         if wanted.name.is_empty() {
             return Decision::Denied("No Object name found".to_owned());
         }
-        let related = match wanted.resource {
-            "persistentvolumes" => self.volume(node, wanted.name).await.is_some(),
+        match self.is_related(node, wanted).await {
+            Ok(true) => Decision::Allow(String::new()),
+            Ok(false) => unrelated(node),
+            Err(error) => Decision::FailedRead(error),
+        }
+    }
+
+    async fn is_related(&self, node: &str, wanted: &Attributes<'_>) -> Result<bool, Error> {
+        Ok(match wanted.resource {
+            "persistentvolumes" => self.volume(node, wanted.name).await?.is_some(),
             "pods" | "podcertificaterequests" | "resourceslices" | "volumeattachments" => {
                 let Attributes { group, resource, namespace, name, .. } = *wanted;
-                let object = self.read(group, resource, namespace, name).await;
+                let object = self.read(group, resource, namespace, name).await?;
                 object.is_some_and(|object| fields::text(&object, "/spec/nodeName") == node)
             }
             "secrets" => {
-                self.refers(node, wanted.namespace, "secrets", wanted.name).await
-                    || self.has_volume_secret(node, wanted.namespace, wanted.name).await
+                self.refers(node, wanted.namespace, "secrets", wanted.name).await?
+                    || self.has_volume_secret(node, wanted.namespace, wanted.name).await?
             }
-            resource => self.refers(node, wanted.namespace, resource, wanted.name).await,
-        };
-        if related { Decision::Allow(String::new()) } else { unrelated(node) }
+            resource => self.refers(node, wanted.namespace, resource, wanted.name).await?,
+        })
     }
 
     /// Whether a Pod of the node refers to an object.
-    async fn refers(&self, node: &str, namespace: &str, resource: &str, name: &str) -> bool {
+    async fn refers(
+        &self,
+        node: &str,
+        namespace: &str,
+        resource: &str,
+        name: &str,
+    ) -> Result<bool, Error> {
         let pods = self.pods.of(node, Some(namespace)).await;
-        let mut refs =
-            pods.iter().filter(|pod| pod.namespace == namespace).flat_map(|pod| &pod.refs);
-        refs.any(|(r, n)| *r == resource && n == name)
+        let mut refs = pods
+            .iter()
+            .flatten()
+            .filter(|pod| pod.namespace == namespace)
+            .flat_map(|pod| &pod.refs);
+        if refs.any(|(r, n)| *r == resource && n == name) {
+            return Ok(true);
+        }
+        pods.into_iter().find_map(Result::err).map_or(Ok(false), Err)
     }
 
     /// Reads a PersistentVolume if it is bound to a claim of one of the node's Pods. Only its `claimRef` proves that:
     /// a claim can name any volume.
-    async fn volume(&self, node: &str, name: &str) -> Option<Value> {
-        let volume = self.read("", "persistentvolumes", "", name).await?;
+    async fn volume(&self, node: &str, name: &str) -> Result<Option<Value>, Error> {
+        let Some(volume) = self.read("", "persistentvolumes", "", name).await? else {
+            return Ok(None);
+        };
         let claim = fields::get(&volume, "/spec/claimRef");
         let (namespace, name) = (fields::text(claim, "/namespace"), fields::text(claim, "/name"));
-        self.refers(node, namespace, "persistentvolumeclaims", name).await.then_some(volume)
+        Ok(self.refers(node, namespace, "persistentvolumeclaims", name).await?.then_some(volume))
     }
 
     /// Whether the CSI driver of such a volume needs a Secret on the node.
-    async fn has_volume_secret(&self, node: &str, namespace: &str, name: &str) -> bool {
-        for volume in self.volumes(node).await {
-            let Some(volume) = self.volume(node, &volume).await else {
+    async fn has_volume_secret(
+        &self,
+        node: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Result<bool, Error> {
+        for volume in self.volumes(node).await? {
+            let Some(volume) = self.volume(node, &volume).await? else {
                 continue;
             };
             let source = volume.pointer("/spec/csi").unwrap_or(&Value::Null);
@@ -164,25 +190,26 @@ impl Nodes {
                     && fields::text(&source[*field], "/name") == name
             });
             if is_wanted {
-                return true;
+                return Ok(true);
             }
         }
-        false
+        Ok(false)
     }
 
     /// Volumes that the claims of the node's Pods name.
-    async fn volumes(&self, node: &str) -> Vec<String> {
+    async fn volumes(&self, node: &str) -> Result<Vec<String>, Error> {
         let mut volumes = Vec::new();
         for pod in self.pods.of(node, None).await {
+            let pod = pod?;
             for (resource, name) in &pod.refs {
                 if *resource == "persistentvolumeclaims"
-                    && let Some(claim) = self.read("", resource, &pod.namespace, name).await
+                    && let Some(claim) = self.read("", resource, &pod.namespace, name).await?
                 {
                     volumes.push(fields::text(&claim, "/spec/volumeName").to_owned());
                 }
             }
         }
-        volumes
+        Ok(volumes)
     }
 
     async fn read(
@@ -191,10 +218,10 @@ impl Nodes {
         resource: &str,
         namespace: &str,
         name: &str,
-    ) -> Option<Value> {
+    ) -> Result<Option<Value>, Error> {
         let key = keys::object(&keys::folder(group, resource), namespace, name);
-        let item = self.storage.get_local(&key).await.ok()?.item?;
-        document::decode(&item.value, item.revision).ok()
+        let item = self.storage.get_local(&key).await?.item;
+        Ok(item.and_then(|item| document::decode(&item.value, item.revision).ok()))
     }
 
     /// Decides about Pods: only those of the node are readable.

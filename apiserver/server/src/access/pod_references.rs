@@ -14,7 +14,7 @@ use crate::document;
 use crate::fields;
 use crate::selector_index::{Attribute, ValueFinder};
 use crate::storage::follow::{Follower, Progress, follow};
-use crate::storage::{Event, Item, Shared, keys};
+use crate::storage::{Error, Event, Item, Shared, keys};
 
 const NODE_NAME: &str = "spec.nodeName";
 
@@ -84,28 +84,32 @@ impl PodsByNode {
         stdx::task::spawn("node authorizer", task);
     }
 
-    /// Returns the Pods of a node, in one namespace or in all.
-    pub(super) async fn of(&self, node: &str, namespace: Option<&str>) -> Vec<Arc<BoundPod>> {
+    /// Returns the Pods of a node, in one namespace or in all, with an error for each unreadable one.
+    pub(super) async fn of(
+        &self,
+        node: &str,
+        namespace: Option<&str>,
+    ) -> Vec<Result<Arc<BoundPod>, Error>> {
         let (mut found, mut unparsed, prefix) = (Vec::new(), Vec::new(), prefix(namespace));
         {
             let state = self.state.read();
             let keys = state.by_node.get(node.as_bytes()).into_iter().flatten();
             for key in keys.filter(|key| key.starts_with(&prefix)) {
                 match state.pods.get(key).and_then(|entry| entry.parsed.clone()) {
-                    Some(pod) => found.push(pod),
+                    Some(pod) => found.push(Ok(pod)),
                     None => unparsed.push(key.clone()),
                 }
             }
         }
         for key in unparsed {
-            found.extend(self.parse(node, &key).await);
+            let item = self.storage.get_expected(&key).await;
+            found.extend(item.map(|item| self.parse(node, &item?)).transpose());
         }
         found
     }
 
-    /// Reads a Pod if it is bound to the node, and keeps the result until the Pod changes.
-    async fn parse(&self, node: &str, key: &Bytes) -> Option<Arc<BoundPod>> {
-        let item = self.storage.get_expected(key).await.ok()??;
+    /// Parses a Pod if it is bound to the node, and keeps the result until the Pod changes.
+    fn parse(&self, node: &str, item: &Item) -> Option<Arc<BoundPod>> {
         let pod = document::decode(&item.value, item.revision).ok()?;
         if fields::text(&pod, "/spec/nodeName") != node {
             return None;
@@ -115,7 +119,8 @@ impl PodsByNode {
         let refs = if is_mirror(&pod) { Refs::new() } else { refs(&pod) };
         let pod = Arc::new(BoundPod { namespace, refs });
         let mut state = self.state.write();
-        if let Some(entry) = state.pods.get_mut(key).filter(|entry| entry.revision == item.revision)
+        if let Some(entry) =
+            state.pods.get_mut(&item.key).filter(|entry| entry.revision == item.revision)
         {
             entry.parsed = Some(pod.clone());
         }

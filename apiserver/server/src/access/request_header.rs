@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use stdx::tls::{ClientAuth, ClientVerifier, ServerTls};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use crate::error::Error;
 use crate::identity::UserInfo;
 
@@ -89,7 +89,7 @@ impl Authenticator for RequestHeader {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         if credentials.certificates.is_empty() {
             return Ok(None);
         }

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use crate::error::Error;
 use crate::identity::UserInfo;
 
@@ -43,7 +43,7 @@ impl Authenticator for StaticTokens {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let user = credentials.token.and_then(|token| self.0.get(token));
         Ok(user.and_then(|user| credentials.accept(user.clone())))
     }

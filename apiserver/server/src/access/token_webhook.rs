@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
 use crate::backend::webhook::Webhook;
 use crate::error::Error;
@@ -54,11 +54,11 @@ impl Authenticator for TokenWebhook {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(token) = credentials.token else { return Ok(None) };
         let key = token_key(token, credentials.audiences);
         if let Some(known) = self.cache.get(&key) {
-            return known;
+            return Ok(known?);
         }
         let review = json!({
             "apiVersion": format!("authentication.k8s.io/{}", self.config.version),
@@ -73,7 +73,7 @@ impl Authenticator for TokenWebhook {
         })?;
         let reviewed = answer(&response, credentials);
         self.cache.insert(key, reviewed.clone(), self.config.cache_ttl);
-        reviewed
+        Ok(reviewed?)
     }
 }
 

@@ -17,7 +17,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authenticator::{Authenticator, CREDENTIAL_ID, Credentials, Reviewed};
+use super::authenticator::AuthenticationError::Invalid;
+use super::authenticator::{
+    AuthenticationError, Authenticator, CREDENTIAL_ID, Credentials, Reviewed,
+};
 use super::cache::{Cache, token_key};
 use super::configuration::Settings;
 use super::token_keys::{Key, signing_key, verifying_keys};
@@ -232,16 +235,20 @@ impl Tokens {
         Ok((token, exp))
     }
 
-    async fn examine(&self, token: &str, wanted: &[String]) -> Result<Option<Reviewed>, String> {
+    async fn examine(
+        &self,
+        token: &str,
+        wanted: &[String],
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(payload) = self.verify(token) else { return Ok(None) };
         let claims = Claims::deserialize(&payload).map_err(|error| error.to_string())?;
         let is_legacy = claims.iss == legacy::ISSUER && claims.aud.list().is_empty();
         let has = if is_legacy { self.audiences() } else { claims.aud.list() };
         let both: Vec<String> = wanted.iter().filter(|a| has.contains(a)).cloned().collect();
         if both.is_empty() {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "token audiences {has:?} is invalid for the target audiences {wanted:?}"
-            ));
+            )));
         }
         if is_legacy {
             let user = legacy::user(&self.storage, token, &payload).await?;
@@ -249,14 +256,15 @@ impl Tokens {
         }
         let now = jiff::Timestamp::now().as_second();
         if now - LEEWAY > claims.exp {
-            return Err("service account token has expired".to_owned());
+            return Err(Invalid("service account token has expired".to_owned()));
         }
         if now + LEEWAY < claims.nbf {
-            return Err("service account token is not valid yet".to_owned());
+            return Err(Invalid("service account token is not valid yet".to_owned()));
         }
         let mut uid = self.check_objects(&claims, now).await;
         // The objects may have been created, or created again, through another replica just before.
-        if uid.is_err() && self.storage.barrier().await.is_ok() {
+        if uid.is_err() {
+            self.storage.barrier().await?;
             uid = self.check_objects(&claims, now).await;
         }
         let uid = uid?;
@@ -288,19 +296,23 @@ impl Tokens {
 
     /// Checks that the ServiceAccount and the bound objects still exist with the same uids. Returns the account's
     /// uid.
-    async fn check_objects(&self, claims: &Claims, now: i64) -> Result<String, String> {
+    async fn check_objects(
+        &self,
+        claims: &Claims,
+        now: i64,
+    ) -> Result<String, AuthenticationError> {
         let Private { namespace, node, pod, secret, serviceaccount, .. } = &claims.private;
         let gone = || "service account token has been invalidated".to_owned();
         let account = self.read("serviceaccounts", namespace, &serviceaccount.name).await?;
         let Some(account) = account else {
-            return Err(format!("serviceaccounts {:?} not found", serviceaccount.name));
+            return Err(Invalid(format!("serviceaccounts {:?} not found", serviceaccount.name)));
         };
         let uid = fields::text(&account, "/metadata/uid").to_owned();
         if uid != serviceaccount.uid {
-            return Err(format!(
+            return Err(Invalid(format!(
                 "service account UID ({uid}) does not match claim ({})",
                 serviceaccount.uid
-            ));
+            )));
         }
         let bound = [("secrets", namespace.as_str(), secret), ("pods", namespace.as_str(), pod)];
         let node = ("nodes", "", if pod.is_none() { node } else { &None });
@@ -309,11 +321,11 @@ impl Tokens {
             let object = self.read(resource, namespace, &wanted.name).await?.ok_or_else(gone)?;
             let same = fields::text(&object, "/metadata/uid") == wanted.uid;
             if !same || ended(&object, now) {
-                return Err(gone());
+                return Err(Invalid(gone()));
             }
         }
         if ended(&account, now) {
-            return Err(gone());
+            return Err(Invalid(gone()));
         }
         Ok(uid)
     }
@@ -323,10 +335,9 @@ impl Tokens {
         resource: &str,
         namespace: &str,
         name: &str,
-    ) -> Result<Option<Value>, String> {
+    ) -> Result<Option<Value>, storage::Error> {
         let key = keys::object(&keys::folder("", resource), namespace, name);
-        let got = self.storage.get_local(&key).await;
-        let got = got.map_err(|error| error.to_string())?;
+        let got = self.storage.get_local(&key).await?;
         Ok(got.item.and_then(|item| document::decode(&item.value, item.revision).ok()))
     }
 }
@@ -336,7 +347,7 @@ impl Authenticator for Arc<Tokens> {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(token) = credentials.token else { return Ok(None) };
         let key = token_key(token, credentials.audiences);
         if let Some(reviewed) = self.cache.get(&key) {

@@ -1,6 +1,7 @@
 //! Asks aggregated API servers for their resources and OpenAPI documents, and writes whether they are available.
 
 use api::fields;
+use api::status::Status;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -47,6 +48,8 @@ pub(crate) async fn run(registry: Arc<Registry>, shutdown: Shutdown) {
 /// Checks a service and takes over its resources. Fails if it is unavailable, or its condition is not written.
 async fn settle(registry: &Registry, service: &Service) -> Result<(), String> {
     let checked = check(registry, service).await;
+    let checked = checked
+        .map_err(|status| format!("{}: Service not read: {}", service.name, status.message))?;
     remember(registry, service, &checked);
     if checked.is_ok() {
         super::openapi::update(registry, service).await;
@@ -67,31 +70,30 @@ fn remember(registry: &Registry, service: &Service, checked: &Check) {
     };
 }
 
-async fn check(registry: &Registry, service: &Service) -> Check {
+/// Checks a service. The error is a failed read, which says nothing about the service.
+async fn check(registry: &Registry, service: &Service) -> Result<Check, Status> {
     let Place::Service { namespace, name, port } = &service.backend.place else {
-        return Err(("ServiceNotFound", "no service".to_owned()));
+        return Ok(Err(("ServiceNotFound", "no service".to_owned())));
     };
-    let found = endpoints::find(&registry.storage, namespace, name).await.ok().flatten();
+    let found = endpoints::find(&registry.storage, namespace, name).await?;
     let Some(found) = found else {
         let text = format!("service/{name} in {namespace:?} is not present");
-        return Err(("ServiceNotFound", text));
+        return Ok(Err(("ServiceNotFound", text)));
     };
     if fields::text(&found, "/spec/type") != "ExternalName" {
         let mut ports = fields::list(&found, "/spec/ports").iter();
         let wanted = ports.find(|one| fields::integer(one, "/port") == Some((*port).into()));
         let Some(wanted) = wanted else {
             let text = format!("service/{name} in {namespace:?} is not listening on port {port}");
-            return Err(("ServicePortError", text));
+            return Ok(Err(("ServicePortError", text)));
         };
         let port_name = fields::text(wanted, "/name");
-        let ready = endpoints::endpoints(&registry.storage, namespace, name, port_name)
-            .await
-            .unwrap_or_default();
+        let ready = endpoints::endpoints(&registry.storage, namespace, name, port_name).await?;
         if ready.is_empty() {
             let text = format!(
                 "endpoints for service/{name} in {namespace:?} have no addresses with port name {port_name:?}"
             );
-            return Err(("MissingEndpoints", text));
+            return Ok(Err(("MissingEndpoints", text)));
         }
     }
     let path = format!("/apis/{}/{}", service.group, service.version);
@@ -101,11 +103,11 @@ async fn check(registry: &Registry, service: &Service) -> Check {
         }
         serde_json::from_slice(response.body()).map_err(|error| error.to_string())
     });
-    discovered.map_err(|why| {
+    Ok(discovered.map_err(|why| {
         let url = format!("https://{}{path}", service.backend.authority());
         let text = format!("failing or missing response from {url}: {why}");
         ("FailedDiscoveryCheck", text)
-    })
+    }))
 }
 
 /// Writes the condition `Available`, if it changes.
@@ -156,4 +158,29 @@ fn set_condition(object: &mut Value, kind: &str, status: &str, reason: &str, mes
         None => conditions.push(condition),
     }
     fields::set(object, "/status/conditions", conditions);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::{Backend, Pool, agents::Agents};
+    use crate::storage::{Storage, memory::Memory};
+
+    #[tokio::test]
+    async fn an_unreadable_service_is_not_a_missing_one() {
+        let storage = Memory::new();
+        let agents = Agents::new(storage.clone(), stdx::tls::ClientTls::default(), Vec::new());
+        let registry = Registry::new(storage.clone(), Arc::new(Pool::new(agents)));
+        let client = json!({"service": {"namespace": "n", "name": "s"}});
+        let (backend, _) = Backend::from_client_config(&client).unwrap();
+        let (name, group, version) = ("v1.g".into(), "g".into(), "v1".into());
+        let service = Service { name, group, version, backend, priority: (0, 0) };
+        assert!(matches!(check(&registry, &service).await, Ok(Err(("ServiceNotFound", _)))));
+        let mut txn = Txn::default();
+        txn.put(keys::object(&keys::folder("", "services"), "n", "s"), "damaged".into(), None);
+        storage.txn(txn).await.unwrap();
+        remember(&registry, &service, &Ok(json!({})));
+        assert!(settle(&registry, &service).await.is_err());
+        assert!(registry.resources.lock().contains_key("v1.g"), "it stays in discovery");
+    }
 }

@@ -3,6 +3,7 @@
 use api::facts::{Gvk, Resource, Subresource, intern, registry};
 use api::fields;
 use api::schema::{Definition, Pool, Version};
+use api::status::Status;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 use super::converter::CustomConverter;
 use super::strategy;
 use crate::backend;
+use crate::error::failed_read;
 use crate::kind::{Kind, Kinds, custom::CustomKind};
 use crate::storage::{Event, Item, Shared, follow, keys};
 
@@ -76,11 +78,12 @@ impl Registry {
 
     /// Waits until this replica serves a resource whose definition was committed before the call, or knows that it is
     /// not served. Returns at once when there is no such definition.
-    pub(crate) async fn catch_up(&self, group: &str, plural: &str) {
+    pub(crate) async fn catch_up(&self, group: &str, plural: &str) -> Result<(), Status> {
         let name = format!("{plural}.{group}");
         let key = keys::object(&keys::folder(GROUP, PLURAL), "", &name);
         let found = self.storage.get_latest(&key).await;
-        let Some(latest) = found.ok().and_then(|found| found.item) else { return };
+        let found = found.map_err(|error| failed_read("lookup of the resource", &error))?;
+        let Some(latest) = found.item else { return Ok(()) };
         let mut changes = self.reached.subscribe();
         let settled = || {
             let state = self.state.lock();
@@ -93,6 +96,7 @@ impl Registry {
         if tokio::time::timeout(CATCH_UP_TIMEOUT, wait).await.is_err() {
             tracing::debug!(name, "custom resource definition not established in time");
         }
+        Ok(())
     }
 
     /// Notified when definitions change.

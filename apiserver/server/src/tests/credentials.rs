@@ -2,7 +2,7 @@
 
 mod impersonation;
 mod nodes;
-mod tokens;
+pub(super) mod tokens;
 
 use super::*;
 use api::bootstrap_token::{AUTHENTICATION, Record};

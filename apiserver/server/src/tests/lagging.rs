@@ -1,6 +1,7 @@
 //! Requests to a replica that lags behind the one through which a client has just written.
 
 mod admission;
+mod failed_reads;
 
 use async_trait::async_trait;
 use tokio::sync::watch;
@@ -14,11 +15,18 @@ pub(super) struct Lagging {
     applied: watch::Sender<i64>,
     /// Whether leases are granted; otherwise their requests wait.
     grants_leases: watch::Sender<bool>,
+    /// Barriers fail, as without a quorum.
+    is_isolated: watch::Sender<bool>,
+    /// Core resource whose reads fail.
+    unreadable: watch::Sender<Option<&'static str>>,
 }
 
 #[async_trait]
 impl Storage for Lagging {
     async fn barrier(&self) -> Result<i64, Error> {
+        if *self.is_isolated.borrow() {
+            return Err(Error::Unavailable("etcdserver: no leader".to_owned()));
+        }
         self.applied.send_replace(self.memory.revision());
         Ok(self.revision())
     }
@@ -26,6 +34,10 @@ impl Storage for Lagging {
         *self.applied.borrow()
     }
     async fn get_local(&self, key: &Bytes) -> Result<Got, Error> {
+        let is_of = |plural| key.starts_with(&keys::prefix(&keys::folder("", plural), None));
+        if self.unreadable.borrow().is_some_and(is_of) {
+            return Err(Error::Other("input/output error".to_owned()));
+        }
         let range = Range { start: key.clone(), end: keys::after(key), ..Range::default() };
         Ok(Got { item: self.range(range).await?.items.pop(), revision: self.revision() })
     }
@@ -94,7 +106,13 @@ async fn replicas() -> (Rig, Rig, Arc<Lagging>) {
 pub(super) async fn behind(ahead: &Rig) -> (Rig, Arc<Lagging>) {
     let memory = ahead.storage.clone();
     let applied = watch::Sender::new(memory.revision());
-    let lagging = Arc::new(Lagging { memory, applied, grants_leases: watch::Sender::new(false) });
+    let lagging = Arc::new(Lagging {
+        memory,
+        applied,
+        grants_leases: watch::Sender::new(false),
+        is_isolated: watch::Sender::new(false),
+        unreadable: watch::Sender::new(None),
+    });
     let same_key = |config: &mut Config| {
         config.signing_key.clone_from(&ahead.server.config.signing_key);
     };

@@ -20,7 +20,7 @@ use stdx::reload::Reload;
 use self::configuration::{AuthenticationConfiguration, JwtAuthenticator};
 use self::keys::Keys;
 use self::validation::{Expressions, validate};
-use super::authenticator::{Authenticator, Credentials, Reviewed};
+use super::authenticator::{AuthenticationError, Authenticator, Credentials, Reviewed};
 use super::cache::{Cache, token_key};
 use super::configuration::{Config, Issuers};
 use crate::error::Error;
@@ -119,7 +119,7 @@ impl Authenticator for JwtTokens {
     async fn authenticate(
         &self,
         credentials: &Credentials<'_>,
-    ) -> Result<Option<Reviewed>, String> {
+    ) -> Result<Option<Reviewed>, AuthenticationError> {
         let Some(token) = credentials.token else { return Ok(None) };
         let Some(url) = unverified_issuer(token) else { return Ok(None) };
         let loaded = self.0.get();

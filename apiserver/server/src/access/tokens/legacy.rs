@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use crate::access::authenticator::AuthenticationError::{self, Invalid};
 use crate::identity::{UserInfo, account_groups, split_account};
 use crate::storage::{self, keys};
 use crate::{document, fields};
@@ -19,7 +20,7 @@ pub(super) async fn user(
     storage: &storage::Shared,
     token: &str,
     claims: &Value,
-) -> Result<UserInfo, String> {
+) -> Result<UserInfo, AuthenticationError> {
     let claim = |name: &str| {
         let value = fields::entry(claims, &format!("kubernetes.io/serviceaccount/{name}"));
         value.as_str().ok_or_else(|| format!("{name} claim is missing"))
@@ -28,25 +29,25 @@ pub(super) async fn user(
     let (name, uid) = (claim("service-account.name")?, claim("service-account.uid")?);
     let subject = fields::text(claims, "sub");
     if split_account(subject) != Some((namespace, name)) {
-        return Err("sub claim is invalid".to_owned());
+        return Err(Invalid("sub claim is invalid".to_owned()));
     }
     let secret = read(storage, "secrets", namespace, secret_name).await?;
-    let secret = secret.ok_or("Token has been invalidated")?;
+    let secret = secret.ok_or_else(|| "Token has been invalidated".to_owned())?;
     // By digest, so that the time of the comparison tells nothing about the stored token.
     let stored = Sha256::digest(fields::text(&secret, "/data/token"));
     if stored != Sha256::digest(STANDARD.encode(token)) {
-        return Err("Token does not match server's copy".to_owned());
+        return Err(Invalid("Token does not match server's copy".to_owned()));
     }
     let account = read(storage, "serviceaccounts", namespace, name).await?;
     let account = account.ok_or_else(|| format!("serviceaccounts {name:?} not found"))?;
     let real = fields::text(&account, "/metadata/uid");
     if real != uid {
-        return Err(format!("ServiceAccount UID ({real}) does not match claim ({uid})"));
+        return Err(Invalid(format!("ServiceAccount UID ({real}) does not match claim ({uid})")));
     }
     if secret["metadata"]["labels"][INVALID_SINCE].as_str().is_some_and(|date| !date.is_empty()) {
-        return Err(format!(
+        return Err(Invalid(format!(
             "the token in secret {namespace}/{secret_name} has been marked invalid by the label {INVALID_SINCE}"
-        ));
+        )));
     }
     let groups = account_groups(namespace);
     Ok(UserInfo { name: subject.to_owned(), uid: uid.to_owned(), groups, ..UserInfo::default() })
@@ -58,9 +59,9 @@ async fn read(
     resource: &str,
     namespace: &str,
     name: &str,
-) -> Result<Option<Value>, String> {
+) -> Result<Option<Value>, storage::Error> {
     let key = keys::object(&keys::folder("", resource), namespace, name);
-    let item = storage.get_expected(&key).await.map_err(|error| error.to_string())?;
+    let item = storage.get_expected(&key).await?;
     let object = item.and_then(|item| document::decode(&item.value, item.revision).ok());
     Ok(object.filter(|object| !fields::has(object, "/metadata/deletionTimestamp")))
 }

@@ -4,7 +4,8 @@ use api::status::Status;
 use serde_json::{Map, Value, json};
 
 use super::answered;
-use crate::access::{authenticate::Refused, authenticator::Reviewed};
+use crate::access::authenticator::{AuthenticationError, Reviewed};
+use crate::error::failed_read;
 use crate::fields;
 use crate::rest::Call;
 
@@ -26,17 +27,21 @@ pub(super) async fn token(call: &Call, review: Value) -> Result<Value, Status> {
             }
             Value::Object(status)
         }
-        Err(refused) => refusal(review.get("status"), &refused),
+        Err(AuthenticationError::Invalid(reason)) => refusal(review.get("status"), &reason),
+        // The caller would cache a rejection.
+        Err(AuthenticationError::Storage(error)) => {
+            return Err(failed_read("authentication", &error));
+        }
     };
     Ok(answered(review, status))
 }
 
 /// The status that the client sent, with the error.
-fn refusal(sent: Option<&Value>, refused: &Refused) -> Value {
+fn refusal(sent: Option<&Value>, reason: &str) -> Value {
     let mut status = sent.and_then(Value::as_object).cloned().unwrap_or_default();
     status.remove("authenticated");
     status.entry("user").or_insert_with(|| json!({}));
-    status.insert("error".into(), refused.to_string().into());
+    status.insert("error".into(), reason.into());
     Value::Object(status)
 }
 

@@ -182,7 +182,10 @@ async fn bind_pod(call: &Call, pod: &Value, private: &mut Private) -> Result<(),
     }
     let node = fields::text(pod, "/spec/nodeName");
     if !node.is_empty() {
-        let found = read(call, "nodes", "", node).await.ok();
+        let found = match read(call, "nodes", "", node).await {
+            Err(status) if status.code == 404 => None,
+            found => Some(found?),
+        };
         let uid = found.map(|node| fields::text(&node, "/metadata/uid").to_owned());
         private.node = Some(Ref { name: node.to_owned(), uid: uid.unwrap_or_default() });
     }

@@ -20,7 +20,7 @@ async fn account(rig: &Rig) -> Value {
 }
 
 /// Signs claims with the server's key, under another key id as upstream does.
-fn sign(rig: &Rig, claims: &Value) -> String {
+pub(in crate::tests) fn sign(rig: &Rig, claims: &Value) -> String {
     let (encoding, key) =
         crate::access::token_keys::signing_key(&rig.server.config.signing_key).expect("a key");
     let mut header = jsonwebtoken::Header::new(key.algorithm);
