@@ -1,5 +1,8 @@
 //! The command line: one row per command, implemented in the module of the same name.
 
+#[cfg(test)]
+mod flag_reference;
+
 use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::process::ExitCode;
