@@ -135,7 +135,14 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let is_installed =
         args.data_dir.is_none() && files::is_member() && nix::unistd::geteuid().is_root();
     let report = match target_cluster::open(args.data_dir.as_deref()).await {
-        Ok(target) => report(&target).await?,
+        Ok(target) => {
+            let mut report = report(&target).await?;
+            if is_installed {
+                // The cluster notices a stopped agent only after a grace period, and never learns the cause.
+                report.verdict.add_local(health::stopped_services());
+            }
+            report
+        }
         Err(error) if is_installed => {
             let error = files::config("server.yaml").exists().then_some(error);
             Report {

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::ports::{AGENT_PORT, API_PORT, url};
-use super::service::{self, Service, ServiceManager, System};
+use super::service::{self, Service};
 use super::setup::{client_of, is_ready};
 use super::{address, files};
 use crate::terminal;
@@ -90,15 +90,7 @@ pub(super) async fn of_service(service: Service) -> Result<(), Problem> {
             "give it that address again, then: trireme service restart",
         ));
     }
-    if !service.is_running() || System.has_failed(service) {
-        let state = service
-            .exit_reason()
-            .map_or("is not running".to_owned(), |reason| format!("exited: {reason}"));
-        return Err(Problem::new(
-            format!("the {name} service {state}"),
-            format!("see `{log}`, then: trireme service start"),
-        ));
-    }
+    ensure_up(service)?;
     let works = match service {
         Service::Server => {
             api_server(&files::kubeconfig("admin"), &url(endpoint.ip(), endpoint.port())).await
@@ -108,6 +100,24 @@ pub(super) async fn of_service(service: Service) -> Result<(), Problem> {
     works.map_err(|error| {
         Problem::new(format!("{error:#}"), format!("see `{log}`, and on a master: trireme status"))
     })
+}
+
+/// Problems of the services that are set up but don't run.
+pub(crate) fn stopped_services() -> Vec<Problem> {
+    service::set_up().into_iter().filter_map(|service| ensure_up(service).err()).collect()
+}
+
+fn ensure_up(service: Service) -> Result<(), Problem> {
+    if service.is_up() {
+        return Ok(());
+    }
+    let state = service
+        .exit_reason()
+        .map_or("is not running".to_owned(), |reason| format!("exited: {reason}"));
+    Err(Problem::new(
+        format!("the {} service {state}", service.command()),
+        format!("see `{}`, then: trireme service start", service.log_command()),
+    ))
 }
 
 /// Checks the readiness of one API server.

@@ -22,6 +22,8 @@ const PACKAGED_PROGRAM: &str = "/usr/bin/trireme";
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between two checks whether a process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Lines at the end of a log in which an error is looked for.
+const MAX_ERROR_LINES: usize = 20;
 
 /// Services that `init` or `join` has set up.
 pub(super) fn set_up() -> Vec<Service> {
@@ -218,20 +220,28 @@ impl Service {
         ]))
     }
 
-    /// Error with which the service exited: the last line that it wrote.
+    /// Error with which the service exited, unless it has logged something since.
     pub(super) fn exit_reason(self) -> Option<String> {
-        let line = match Path::new(SYSTEMD).exists() {
-            true => output(Command::new("journalctl").args([
-                "-n1",
-                "-ocat",
-                "-t",
-                "trireme",
-                "-u",
-                &self.unit(),
-            ])),
-            false => output(Command::new("tail").arg("-n1").arg(self.log())),
+        let (lines, unit) = (format!("-n{MAX_ERROR_LINES}"), self.unit());
+        let log = match Path::new(SYSTEMD).exists() {
+            true => output(
+                Command::new("journalctl").arg(lines).args(["-ocat", "-t", "trireme", "-u", &unit]),
+            ),
+            false => output(Command::new("tail").arg(lines).arg(self.log())),
         };
-        line.strip_prefix("error: ").map(str::to_owned)
+        final_error(&log).map(str::to_owned)
+    }
+
+    /// Whether the service is running, and not merely being retried after an error.
+    pub(super) fn is_up(self) -> bool {
+        if !Path::new(SYSTEMD).exists() {
+            return self.is_running();
+        }
+        match self.property("SubState").as_str() {
+            "running" => true,
+            "start" => self.property("NRestarts") == "0" || self.exit_reason().is_none(),
+            _ => false,
+        }
     }
 
     /// Stops the service until it is started again or the machine reboots.
@@ -273,6 +283,17 @@ impl Service {
     }
 }
 
+/// First line of the error that ends a log. Hints follow an error in a flag or config file.
+fn final_error(log: &str) -> Option<&str> {
+    // Entries begin with their time, or are JSON.
+    let is_entry =
+        |line: &str| line.starts_with(|first: char| first.is_ascii_digit() || first == '{');
+    log.lines()
+        .rev()
+        .take_while(|line| !is_entry(line))
+        .find_map(|line| line.strip_prefix("error: "))
+}
+
 /// Arguments of a process, with its program first; none if it has exited or is being loaded.
 fn command_line(pid: Pid) -> Vec<Vec<u8>> {
     let text = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -299,4 +320,18 @@ fn systemctl(args: &[&str]) -> Result<()> {
         bail!("systemctl {}: {}", args.join(" "), stderr.trim());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_final_error_may_have_hints_but_no_entries_after_it() {
+        let log = "error: old\nerror: invalid value\n\nFor more information, try '--help'.";
+        assert_eq!(final_error(log), Some("invalid value"));
+        for entry in ["2026-01-01T00:00:00Z  INFO starting", r#"{"level":"info"}"#] {
+            assert_eq!(final_error(&format!("{log}\n{entry}")), None);
+        }
+    }
 }

@@ -64,6 +64,16 @@ impl Verdict {
         Self { health, summary, failure_tolerance: Some(tolerance), problems }
     }
 
+    /// Puts problems of this machine before those of the cluster, which they may cause.
+    pub(super) fn add_local(&mut self, problems: Vec<Problem>) {
+        if self.health == Health::Healthy {
+            let (health, word) = with_quorum(&problems);
+            self.summary = self.summary.replacen("healthy", word, 1);
+            self.health = health;
+        }
+        self.problems.splice(..0, problems);
+    }
+
     /// Verdict of a node, or of a master with the error of its connection to the store.
     pub(super) fn of_machine(checked: Vec<Checked>, store: Option<anyhow::Error>) -> Self {
         let mut problems: Vec<Problem> =
@@ -184,6 +194,16 @@ mod tests {
         let nodes = [NodeRow { name: "n".into(), pid: None, ready: false, cut: false }];
         let verdict = Verdict::of_cluster(&members("+"), Ok(&nodes), &["kube-scheduler"], false);
         assert_eq!((verdict.health, verdict.problems.len()), (Health::Degraded, 2));
+    }
+
+    #[test]
+    fn a_stopped_service_of_this_machine_degrades_a_healthy_cluster() {
+        let mut verdict = Verdict::of_cluster(&members("+"), Ok(&[]), &[], false);
+        verdict.add_local(Vec::new());
+        assert_eq!(verdict.health, Health::Healthy);
+        verdict.add_local(vec![Problem::new("the node service is not running", "start it")]);
+        assert_eq!((verdict.health, verdict.problems.len()), (Health::Degraded, 1));
+        assert_eq!(verdict.summary, "degraded: 1 of 1 masters work, 0 may fail");
     }
 
     #[test]
