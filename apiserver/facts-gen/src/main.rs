@@ -1,8 +1,8 @@
 //! Generates the data files that the `api` crate embeds.
 //!
-//! `facts-gen DATA OUT` reads published data about Kubernetes from a folder: types, OpenAPI, discovery, table columns
-//! and bootstrap objects. It writes compressed files to the folder of `api::facts`. The same input gives the same
-//! files.
+//! `facts-gen DATA OUT` joins the types and table columns in `DATA` with the discovery and OpenAPI documents in `OUT`,
+//! the folder of `api::facts`, and writes the registry there. The same input gives the same file. `data/README.md`
+//! describes the input.
 
 mod resources;
 mod source;
@@ -22,14 +22,11 @@ fn main() -> Result<()> {
 
 /// Writes the files of `out` from those of `data`.
 fn generate(data: &Path, out: &Path) -> Result<()> {
-    let source = source::Source::read(data)?;
+    source::import(data, out)?;
+    let source = source::Source::read(data, out)?;
     let types = types::build(&source)?;
     let resources = resources::build(&source, &types)?;
     let kinds = types::kinds(&source, &types)?;
     let file = File { types: types.nodes, kinds, resources };
-    source::write(out, "facts.json.gz", &serde_json::to_vec(&file)?)?;
-    source::write(out, "discovery.json.gz", &serde_json::to_vec(source.discovery)?)?;
-    source::write(out, "bootstrap.json.gz", &serde_json::to_vec(source.bootstrap)?)?;
-    source::write(out, "openapi-v2.json.gz", &serde_json::to_vec(source.openapi_v2)?)?;
-    source::write_documents(out, "openapi-v3.bin", source.openapi_v3)
+    source::write(out, "facts.json.gz", &serde_json::to_vec(&file)?)
 }
