@@ -1,104 +1,91 @@
 #!/usr/bin/env bash
-# Replays recorded Kubernetes sessions against a Trireme cluster: transcripts.sh BINARY [FILE...].
-# FILE is a substring of a path below the transcripts (api/patch-, kubectl/apply) [default: all].
-# Each directory gets a cluster configured like the recorded one: no nodes, an admin with a bearer token (a client
-# certificate would take precedence over the tokens in test cases), an RSA ServiceAccount key; controllers for cluster/ only.
-# KUBECTL is a kubectl of the recorded version. OUT=DIR keeps the differences, one file per transcript.
-# Prints passed and failed cases per file. Fails only if a file could not be replayed, not on differences.
+# Replays the recordings of tests/transcripts against Trireme: transcripts.sh BINARY [FILE...].
+# FILE is a part of a path in that folder (api/patch-, kubectl/apply) [default: all]. Each file is a test, which fails
+# on a difference that known-differences.tsv doesn't list.
+# KUBECTL is a kubectl of the recorded version. OUT=DIR keeps all differences, one file per recording. JOBS=n files run
+# at once [default: 3].
 set -euo pipefail
-bin=$(realpath "$1"); shift
-transcripts=$(realpath "${TRANSCRIPTS:-../shared/transcripts}")
-[ -d "$transcripts" ] || { echo "error: no transcripts in $transcripts: set TRANSCRIPTS" >&2; exit 1; }
+KUBECTL_VERSION=v1.37.2
+tests=$(realpath "$(dirname "$0")/../tests")
+bin=$(realpath -e "${1:?usage: transcripts.sh BINARY [FILE...]}"); shift
+export PYTHONDONTWRITEBYTECODE=1
+
+all=$(cd "$tests/transcripts" && printf '%s\n' api/*.json.xz kubectl/*.session cluster/*.json.xz)
+for part in "$@"; do
+  grep -qF -- "$part" <<<"$all" || { echo "error: no recording has \"$part\" in its path" >&2; exit 2; }
+done
+files=$(grep -F -- "$(printf '%s\n' "$@")" <<<"$all")
+status=0
+
+selected() { grep -E "^($1)" <<<"$files"; }
+skip() { # skip PATTERN REQUIREMENT
+  local name
+  for name in $(selected "$1"); do python3 "$tests/clients/outcome.py" "$name" "$2" || status=1; done
+  files=$(grep -vE "^($1)" <<<"$files") || exit $status
+}
+
+for program in curl openssl unshare ip; do command -v $program >/dev/null || skip . $program; done
+# Cases make the API server connect to made-up webhooks, nodes and Pods, so it gets a network without a way out.
+unshare=(unshare --net)
+[ "$(id -u)" = 0 ] || unshare+=(--map-root-user)
+"${unshare[@]}" true 2>/dev/null || skip . "root or user namespaces"
+built=${ORACLES:-$HOME/.cache/trireme-oracles}/bin/kubectl
+kubectl=${KUBECTL:-$(command -v "$built" || echo kubectl)}
+grep -qxF "Client Version: $KUBECTL_VERSION" <("$kubectl" version --client 2>/dev/null) ||
+  skip kubectl/ "kubectl $KUBECTL_VERSION (tests/oracles/build.sh kubectl)"
+
+# Each file gets a cluster of its own, so its result doesn't depend on the others.
+if [ -z "${TRANSCRIPTS_ISOLATED:-}" ]; then
+  TRANSCRIPTS_ISOLATED=1 xargs -n 1 -P "${JOBS:-3}" "${unshare[@]}" "$0" "$bin" <<<"$files" || status=1
+  exit $status
+fi
+file=$1
+ip link set lo up
 work=$(mktemp -d)
+dir=$work/cluster
 out=${OUT:-$work/out}; mkdir -p "$out"
 pid=
-cleanup() {
-  [ -z "$pid" ] || { kill "$pid" 2>/dev/null && wait "$pid" 2>/dev/null; } || true
-  rm -rf "$work"
-}
-trap cleanup EXIT
+trap 'if [ -n "$pid" ] && kill "$pid" 2>/dev/null; then wait "$pid" || true; fi; rm -rf "$work"' EXIT
 
-# kubectl: KUBECTL, else the one built with the oracles, else the one on the PATH.
-want=$(sed -n 's/^# Recorded behaviour of Kubernetes //p' "$transcripts/README.md" 2>/dev/null)
-built=${ORACLES:-$HOME/.cache/trireme-oracles}/bin/kubectl
-[ -n "${KUBECTL:-}" ] || { [ -x "$built" ] && KUBECTL=$built; } || KUBECTL=kubectl
-version=$("$KUBECTL" version --client 2>/dev/null | sed -n 's/^Client Version: v//p' || true)
-[ -n "$version" ] || echo "note: $KUBECTL does not run, skipping kubectl/: set KUBECTL" >&2
-[ -z "$version" ] || [ "$version" = "$want" ] ||
-  echo "note: kubectl is $version but the recordings are of $want: expect differences" >&2
-
-start() { # start NAME FLAGS...
-  local name=$1 dir=$work/$1; shift
+# Starts a cluster like the recorded one: no nodes, an RSA ServiceAccount key, and an admin with a bearer token (a
+# client certificate would take precedence over the tokens in cases).
+start() { # start FLAGS...
   openssl genrsa -out "$dir.sa.key" 2048 2>/dev/null
-  local token; token=$(od -An -N16 -tx1 /dev/urandom | tr -d ' \n')
-  (umask 077; echo "$token,admin,admin,\"system:masters\"" >"$dir.tokens")
+  token=$(openssl rand -hex 16)
+  echo "$token,admin,admin,\"system:masters\"" >"$dir.tokens"
   "$bin" dev --masters 1 --nodes 0 --api-port 0 --runtime simulated --profile upstream --data-dir "$dir" \
     --server-flag="--token-auth-file=$dir.tokens" \
     --server-flag="--service-account-signing-key-file=$dir.sa.key" "$@" >"$dir.out" 2>&1 &
   pid=$!
-  for _ in $(seq 600); do
-    grep -q '^ready' "$dir.out" && { as_admin "$dir" "$token"; return; }
-    kill -0 $pid 2>/dev/null || { cat "$dir.out" >&2; exit 1; }
+  for _ in $(seq 1200); do
+    if grep -qs '^ready' "$dir.out"; then write_kubeconfig; return; fi
+    kill -0 $pid 2>/dev/null || break
     sleep 0.1
   done
   cat "$dir.out" >&2
-  echo "error: cluster not ready" >&2; exit 1
+  echo "error: cluster not ready" >&2
+  echo "test $file ... FAILED"; exit 1
 }
-as_admin() { # as_admin DIR TOKEN: writes $kubeconfig
-  kubeconfig=$1.kubeconfig
-  local url; url=$(grep -oE 'https://127\.0\.0\.1:[0-9]+' "$1/kubeconfig" | head -1)
-  (umask 077; cat >"$kubeconfig") <<K
-apiVersion: v1
-kind: Config
-clusters: [{name: trireme, cluster: {server: "$url", certificate-authority: "$1/pki/ca.crt"}}]
-users: [{name: admin, user: {token: "$2"}}]
-contexts: [{name: trireme, context: {cluster: trireme, user: admin}}]
-current-context: trireme
+write_kubeconfig() {
+  url=$(grep -m1 -oE 'https://127\.0\.0\.1:[0-9]+' "$dir/kubeconfig" | head -1)
+  cat >"$work/kubeconfig" <<K
+{"apiVersion": "v1", "kind": "Config", "current-context": "trireme",
+ "clusters": [{"name": "trireme", "cluster": {"server": "$url", "certificate-authority": "$dir/pki/ca.crt"}}],
+ "users": [{"name": "admin", "user": {"token": "$token"}}],
+ "contexts": [{"name": "trireme", "context": {"cluster": "trireme", "user": "admin"}}]}
 K
 }
-stop() { kill "$pid"; wait "$pid" || true; pid=; }
+get() { curl -s --noproxy '*' --cacert "$dir/pki/ca.crt" -H "Authorization: Bearer $token" "$url/$1"; }
 
-filters=("$@")
-wanted() {
-  [ ${#filters[@]} -gt 0 ] || return 0
-  local w; for w in "${filters[@]}"; do [[ $1 == *$w* ]] && return; done; return 1
-}
-any() { local f; for f in "$transcripts/$1"/*; do wanted "${f#"$transcripts"/}" && return; done; return 1; }
-
-replay() { # replay FILE: prints one line, writes the differences to $out
-  local name=${1#"$transcripts"/} file=$1
-  local log=$out/${name//\//-}.txt
-  if [[ $name == kubectl/* ]]; then
-    # Drop the trailing empty line, which session.py would take for output of the last command.
-    file=$work/sessions/${1##*/}; mkdir -p "$work/sessions"
-    sed '${/^$/d}' "$1" >"$file"
-    python3 "$transcripts/session.py" replay --jobs 2 --kubectl "$KUBECTL" --kubeconfig "$kubeconfig" "$file" >"$log" 2>&1 || true
-  else
-    python3 "$transcripts/transcript.py" replay --show "${SHOW:-40}" --kubeconfig "$kubeconfig" "$file" >"$log" 2>&1 || true
-  fi
-  local last; last=$(grep -E '^[0-9]+ passed, [0-9]+ failed' "$log" | tail -1)
-  printf '%-62s %s\n' "$name" "${last:-did not run: $(tail -1 "$log")}" | tee -a "$work/results"
-}
-export -f replay; export transcripts out work KUBECTL
-run() { # run AT-ONCE PATTERN
-  local f; for f in "$transcripts"/$2; do
-    if wanted "${f#"$transcripts"/}"; then printf '%s\0' "$f"; fi
-  done | kubeconfig=$kubeconfig xargs -0 -r -P "$1" -I{} bash -c 'replay {}'
-}
-
-touch "$work/results"
-if any api || { [ -n "$version" ] && any kubectl; }; then
-  start alone --components store,apiserver
-  run 2 'api/*.json'
-  [ -z "$version" ] || run 1 'kubectl/*.session'
-  stop
-fi
-if any cluster; then
+case $file in
+  api/needs-compaction*)
+    start --components store,apiserver --server-flag=--auto-compaction-retention=5s
+    for _ in $(seq 120); do
+      grep -qs Expired <(get 'api/v1/configmaps?resourceVersion=2&resourceVersionMatch=Exact') && break
+      sleep 1
+    done ;;
   # A default StorageClass would bind claims that are pending in the recordings.
-  start whole --server-flag=--allocate-node-cidrs=false --server-flag=--disable=dns,local-storage
-  run 2 'cluster/controllers-*.json'
-  run 1 'cluster/scheduler-*.json'  # sequential, because these depend on all nodes of the cluster
-  stop
-fi
-awk '$3 == "passed," { p += $2; f += $4 } $3 != "passed," { n++ }
-  END { printf "%d passed, %d failed", p, f; if (n) printf ", %d files did not run", n; print ""; exit n > 0 }' "$work/results"
+  cluster/*) start --server-flag=--allocate-node-cidrs=false --server-flag=--disable=dns,local-storage ;;
+  *) start --components store,apiserver ;;
+esac
+python3 "$tests/transcripts/check.py" "$file" "$work/kubeconfig" "$kubectl" "$out"

@@ -90,11 +90,8 @@ class Replay:
 
     def session(self, name, only=''):
         log = self.log(name, only)
-        # the tool would treat the trailing empty line as output of the last case
-        copy = self.out / pathlib.Path(name).name
-        copy.write_text((self.transcripts / name).read_text().rstrip('\n') + '\n')
         passed, failed = self.tool(log, 'session.py', '--jobs', '3', '--only', only, '--kubectl',
-                                   self.kubectl, copy)
+                                   self.kubectl, self.transcripts / name)
         cases, title = {}, pathlib.Path(name).stem + ': '
         for line in log.read_text().splitlines():
             if line.startswith(title):

@@ -18,7 +18,7 @@ import bench, replay, storage  # noqa: E402
 from killer import Killer  # noqa: E402
 from members import Members, free_ports  # noqa: E402
 
-SHARED = pathlib.Path(os.environ.get('SHARED', HERE.parents[2] / '../shared')).resolve()
+TESTS = HERE.parents[1]
 ORACLES = pathlib.Path(os.environ.get('ORACLES', '~/.cache/trireme-oracles')).expanduser()
 NEEDED = ('etcd', 'etcdctl', 'kubectl', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler')
 
@@ -47,7 +47,7 @@ class Cluster:
         return top
 
     def script(self, verb, *more):
-        subprocess.run([SHARED / 'oracles/reference-cluster.sh', verb, self.dir, str(self.port), *more],
+        subprocess.run([TESTS / 'oracles/reference-cluster.sh', verb, self.dir, str(self.port), *more],
                        env=self.env, check=True, stdout=subprocess.DEVNULL)
 
     def up(self):
@@ -92,7 +92,7 @@ def cluster(binary, directory, controllers=False, kill=0):
 def replay_on(kind, binary, work, options):
     """Replays the selected transcripts on one kind of store: (results, [kills, requests, errors])."""
     kubectl, counts = ORACLES / 'bin/kubectl', [0, 0, 0]
-    run = replay.Replay(SHARED / 'transcripts', None, kubectl, work / 'out', options.only,
+    run = replay.Replay(TESTS / 'transcripts', None, kubectl, work / 'out', options.only,
                         options.kill > 0)
 
     @contextlib.contextmanager
@@ -104,19 +104,19 @@ def replay_on(kind, binary, work, options):
             seen = replay.unanswered(run.metrics())
             counts[:] = map(sum, zip(counts, (killer.kills if killer else 0, *seen)))
 
-    last = 'api/needs-compaction.json'
-    if any(run.files('api/*.json')) or any(run.files('kubectl/*.session')):
+    last = 'api/needs-compaction.json.xz'
+    if any(run.files('api/*.json.xz')) or any(run.files('kubectl/*.session')):
         started = time.time()
         with stage('alone', False):
-            run.run('api/*.json', options.at_once, [last])
+            run.run('api/*.json.xz', options.at_once, [last])
             run.run('kubectl/*.session', 1)
             if any(run.files(last)):  # the API server compacts revisions older than a minute once a minute
                 time.sleep(max(0, 150 - (time.time() - started)))
                 run.run(last, 1)
-    if any(run.files('cluster/*.json')):
+    if any(run.files('cluster/*.json.xz')):
         with stage('whole', True):
-            run.run('cluster/controllers-*.json', options.at_once)
-            run.run('cluster/scheduler-*.json', 1)
+            run.run('cluster/controllers-*.json.xz', options.at_once)
+            run.run('cluster/scheduler-*.json.xz', 1)
     return run.results, counts
 
 
@@ -156,7 +156,7 @@ def do_bench(options, work):
         for kind in kinds:
             binary = options.binary if kind == 'trireme' else ORACLES / 'bin/etcd'
             with cluster(binary, work / f'{kind}-{trial}') as (kubeconfig, members, _):
-                one = bench.Bench(SHARED / 'transcripts', str(kubeconfig), members)
+                one = bench.Bench(TESTS / 'transcripts', str(kubeconfig), members)
                 runs[kind].append(one.run())
     print('\n'.join(bench.table(runs)))
     return 0
@@ -186,7 +186,7 @@ def main():
     options = ask.parse_args(mine)
     options.rest = rest
     if missing():
-        sys.exit(f'SKIPPED: tests/oracles/build.sh has not built {", ".join(missing())}')
+        sys.exit(f'error: tests/oracles/build.sh has not built {", ".join(missing())}')
     work = pathlib.Path(options.keep or tempfile.mkdtemp(prefix='trireme-kubernetes-')).resolve()
     work.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # also terminates child processes

@@ -8,12 +8,10 @@ set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 bin=$(realpath "$1"); shift
 export PYTHONDONTWRITEBYTECODE=1
-export SHARED=${SHARED:-$(realpath "$here/../../../../shared")}
 parts=(); while [ $# -gt 0 ] && [ "$1" != -- ]; do parts+=("$1"); shift; done
 [ $# -eq 0 ] || shift
 [ ${#parts[@]} -gt 0 ] || parts=(replay killed storage)
-command -v go >/dev/null || { echo "SKIPPED: Go is missing, which builds the upstream programs"; exit 0; }
-"$SHARED/oracles/build.sh" etcd kube-apiserver kubectl kube-controller-manager kube-scheduler >/dev/null
+"$here/../../oracles/build.sh" etcd kube-apiserver kubectl kube-controller-manager kube-scheduler >/dev/null
 
 failed=0
 for part in "${parts[@]}"; do
