@@ -10,7 +10,7 @@ import tarfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 IMAGE = 'docker.io/coredns/coredns:1.15.0'
-CARGO = ['cargo', 'test', '--locked', '--offline', '-p', 'trireme', '-p', 'suite', '--test', 'dns']
+CARGO = ['cargo', 'test', '--locked', '--offline', '-p', 'trireme', '-p', 'suite', '--test', 'cluster']
 
 
 def archive(cache):
@@ -67,7 +67,8 @@ def tar(files):
 def run(context):
     """Runs the DNS tests of the suite."""
     environment = {**os.environ, 'COREDNS': archive(context.cache), 'TRIREME': os.path.realpath(context.binary)}
-    said = subprocess.run(CARGO, cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
+    command = [*CARGO, '--', 'dns::', 'zz_teardown::']
+    said = subprocess.run(command, cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
     print(said.stdout)
     passed = sum(int(count) for count in re.findall(r'(\d+) passed', said.stdout))
     failed = sum(int(count) for count in re.findall(r'(\d+) failed', said.stdout))

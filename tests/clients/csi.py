@@ -23,7 +23,7 @@ MANIFESTS = {
     'external-snapshotter/client/v8': 'config/crd/*.k8s.io_*.yaml',
 }
 CARGO = ['cargo', 'test', '--locked', '--offline', '-p', 'trireme', '-p', 'suite',
-         '--features', 'suite/csi-driver', '--test', 'csi']
+         '--features', 'suite/csi-driver', '--test', 'cluster']
 
 
 def archive(cache: str) -> str:
@@ -64,7 +64,8 @@ def run(context: Context) -> tuple[int, int]:
     """Runs the suite's CSI tests with the driver."""
     binary = os.path.realpath(context.binary)
     environment = {**os.environ, 'CSI_DRIVER': archive(context.cache), 'TRIREME': binary}
-    said = subprocess.run([*CARGO, '--', '--test-threads=8'], cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
+    command = [*CARGO, '--', '--test-threads=8', 'csi::']
+    said = subprocess.run(command, cwd=HERE, env=environment, stdout=subprocess.PIPE, text=True)
     print(said.stdout)
     passed = sum(int(count) for count in re.findall(r'(\d+) passed', said.stdout))
     failed = sum(int(count) for count in re.findall(r'(\d+) failed', said.stdout))
