@@ -8,7 +8,7 @@ const PAGE: &str = "docs/reference/flags.md";
 const INTRODUCTION: &str = "\
 # Commands and flags
 
-`make docs` generates this page from the help texts. [Configuration](configuration.md) explains config files and
+`make docs` generates this page from the help texts. [Configuration](configuration.md) explains `--config FILE` and
 environment variables. Flags that are only accepted for compatibility with [etcd](etcd-compatibility.md#flags) and
 [kube-apiserver](../guides/authentication.md#other-flags) are not listed.";
 const TABLE_HEAD: &str = "| flag | default | description |\n|---|---|---|";
@@ -114,6 +114,7 @@ fn row(arg: &Arg) -> String {
     let details = details.iter().filter(|(_, text)| !text.is_empty());
     let mut sentences = vec![help.trim_end_matches('.').to_owned()];
     sentences.extend(details.map(|(label, text)| format!("{label}: {text}")));
+    sentences.retain(|sentence| !sentence.is_empty());
     let short = arg.get_short().map(|letter| format!("-{letter}"));
     let names = code(short.into_iter().chain([arg.to_string()]));
     format!("\n| {} | {} | {} |", cell(&names), cell(&default), cell(&sentences.join(". ")))

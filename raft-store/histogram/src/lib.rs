@@ -1,7 +1,8 @@
 //! Histogram with logarithmic buckets, for openraft's metrics of batches and latencies.
 //!
 //! Replaces the crate of this name, which allocates tables for all resolutions (26 MB per process),
-//! while openraft uses one. It has only the functions that openraft calls. See docs/decisions/0005.
+//! while openraft uses one. It has only the functions that openraft calls.
+//! See `docs/internals/decisions/0005-crates-replaced-under-openraft.md`.
 
 use std::{fmt, marker::PhantomData};
 
