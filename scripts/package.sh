@@ -30,7 +30,9 @@ install -d "$root/usr/share/man/man1" "$root/usr/share/bash-completion/completio
 gzip -9 -n "$root"/usr/share/man/man1/*.1
 doc=$root/usr/share/doc/trireme
 install -D -m 644 LICENSE "$doc/copyright"
-install -m 644 README.md CHANGELOG.md "$doc/"
+install -m 644 ./*.md "$doc/"
+# Messages of the program name these pages.
+cp -r docs examples "$doc/"
 scripts/licences.py >"$doc/licences-of-libraries.txt"
 gzip -9 -n "$doc/licences-of-libraries.txt"
 
