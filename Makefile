@@ -54,8 +54,8 @@ tidy: ## Check source layout: crate layering, tables, file sizes, wording; print
 	$(CARGO_TEST) -p tidy --test '*' -- --show-output
 deny: ## Check licences, sources and advisories of dependencies (installs cargo-deny)
 	@cargo deny --version >/dev/null 2>&1 || cargo install --locked cargo-deny
-	cargo deny check licenses bans sources
-	@if cargo deny fetch db; then cargo deny check advisories; else echo "SKIPPED advisories: needs their database"; [ "$$CI" != true ]; fi
+	cargo deny --workspace check licenses bans sources
+	@if cargo deny fetch db; then cargo deny --workspace check advisories; else echo "SKIPPED advisories: needs their database"; [ "$$CI" != true ]; fi
 unused: ## Find unused dependencies (installs cargo-shear)
 	@cargo shear --version >/dev/null 2>&1 || cargo install --locked cargo-shear@1.11.2
 	cargo shear
