@@ -11,8 +11,8 @@ use hkdf::Hkdf;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use prost::Message;
+use quick_cache::sync::Cache;
 use sha2::Sha256;
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub(super) struct Kms {
     /// Result of the last health check.
     checked: Mutex<Option<(Instant, Result<(), String>)>>,
     /// Decrypted seeds and keys by their encrypted form.
-    seeds: Mutex<HashMap<Vec<u8>, Arc<[u8]>>>,
+    seeds: Cache<Vec<u8>, Arc<[u8]>>,
 }
 
 #[derive(Clone)]
@@ -86,7 +86,7 @@ impl Kms {
             current: Mutex::default(),
             refreshing: tokio::sync::Mutex::default(),
             checked: Mutex::default(),
-            seeds: Mutex::default(),
+            seeds: Cache::new(MAX_SEEDS),
         });
         stdx::task::spawn("kms-plugin", poll(Arc::downgrade(&kms), name.to_owned()));
         kms
@@ -146,7 +146,7 @@ impl Kms {
             encrypted_dek_source_type: EncryptedDekSourceType::HkdfSha256XnonceAesGcmSeed.into(),
         };
         let seed = Arc::<[u8]>::from(seed);
-        self.remember(envelope.encode_to_vec(), seed.clone());
+        self.seeds.insert(envelope.encode_to_vec(), seed.clone());
         *self.current.lock() = Some(Current { envelope, seed, expires });
         Ok(())
     }
@@ -165,14 +165,6 @@ impl Kms {
         });
         *self.checked.lock() = Some((Instant::now(), result.clone()));
         result
-    }
-
-    fn remember(&self, encrypted: Vec<u8>, seed: Arc<[u8]>) {
-        let mut seeds = self.seeds.lock();
-        if seeds.len() >= MAX_SEEDS {
-            seeds.clear();
-        }
-        seeds.insert(encrypted, seed);
     }
 
     /// Seed for a write.
@@ -225,8 +217,8 @@ impl Kms {
     /// Seed or key of a value, from memory or the plugin.
     async fn decrypted(&self, envelope: &EncryptedObject) -> Result<Arc<[u8]>, String> {
         let encrypted = envelope.encode_to_vec();
-        if let Some(seed) = self.seeds.lock().get(&encrypted) {
-            return Ok(seed.clone());
+        if let Some(seed) = self.seeds.get(&encrypted) {
+            return Ok(seed);
         }
         let request = DecryptRequest {
             ciphertext: envelope.encrypted_dek_source.clone(),
@@ -238,7 +230,7 @@ impl Kms {
         let response =
             response.map_err(|error| format!("failed to decrypt DEK, error: {error}"))?;
         let seed = Arc::<[u8]>::from(response.plaintext);
-        self.remember(encrypted, seed.clone());
+        self.seeds.insert(encrypted, seed.clone());
         Ok(seed)
     }
 }
