@@ -10,12 +10,13 @@ mod legacy;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, Validation};
+use jsonwebtoken::{Algorithm, Header, Validation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::jwt::Signer;
 
 use super::authenticator::AuthenticationError::Invalid;
 use super::authenticator::{
@@ -128,7 +129,7 @@ pub(crate) struct Tokens {
     audiences: Vec<String>,
     /// Whether the default tokens of Pods are extended.
     extends: bool,
-    signing: Option<(EncodingKey, Algorithm, String)>,
+    signing: Option<(Signer, Algorithm, String)>,
     keys: Vec<Key>,
     storage: storage::Shared,
     cache: Cache<Reviewed>,
@@ -141,7 +142,7 @@ impl Tokens {
         let mut signing = None;
         if !config.signing_key.as_os_str().is_empty() {
             let (encoding, key) = signing_key(config.signing_key)?;
-            signing = Some((encoding, key.algorithm, key.id.clone()));
+            signing = Some((Signer::new(encoding), key.algorithm, key.id.clone()));
             all.push(key);
         }
         for path in config.verifying_keys {
@@ -231,7 +232,7 @@ impl Tokens {
             nbf: now,
         };
         let header = Header { kid: Some(id.clone()), typ: None, ..Header::new(*algorithm) };
-        let token = jsonwebtoken::encode(&header, &claims, key).map_err(|e| e.to_string())?;
+        let token = key.sign(&header, &claims).map_err(|e| e.to_string())?;
         Ok((token, exp))
     }
 

@@ -2,8 +2,10 @@
 //! server on loopback.
 
 use super::*;
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use http::Response;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, jwk::Jwk};
+use p521::elliptic_curve::rand_core::OsRng;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use stdx::pki::{Authority, CertSpec};
@@ -107,10 +109,11 @@ fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// OIDC issuer with one key.
+/// OIDC issuer with keys for ES256 and ES512.
 struct Issuer {
     remote: Remote,
     key: EncodingKey,
+    es512: p521::ecdsa::SigningKey,
 }
 
 impl Issuer {
@@ -119,6 +122,11 @@ impl Issuer {
         let key = EncodingKey::from_ec_pem(pem.as_bytes()).expect("an EC key");
         let mut jwk = Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a public key");
         jwk.common.key_id = Some("k1".to_owned());
+        let es512 = p521::ecdsa::SigningKey::random(&mut OsRng);
+        let point = p521::ecdsa::VerifyingKey::from(&es512).to_encoded_point(false);
+        let [x, y] =
+            [point.x(), point.y()].map(|one| URL_SAFE_NO_PAD.encode(one.expect("a point")));
+        let second = json!({"kty": "EC", "crv": "P-521", "alg": "ES512", "x": x, "y": y});
         let url = Arc::<Mutex<String>>::default();
         let own = url.clone();
         let remote = Remote::start(move |path, _| match path {
@@ -126,12 +134,12 @@ impl Issuer {
                 let url = own.lock().clone();
                 (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys")}))
             }
-            "/keys" => (200, json!({"keys": [{"kty": "x"}, jwk]})),
+            "/keys" => (200, json!({"keys": [{"kty": "x"}, jwk, second]})),
             _ => (404, Value::Null),
         });
         let remote = remote.await;
         url.lock().clone_from(&remote.url);
-        Self { remote, key }
+        Self { remote, key, es512 }
     }
 
     /// Signs a token with these claims beside the standard ones.
@@ -175,6 +183,20 @@ async fn user(
 
 async fn by_token(rig: &Rig, token: &str) -> Option<UserInfo> {
     user(rig, "/api", &[("authorization", &format!("Bearer {token}"))], Vec::new()).await
+}
+
+#[tokio::test]
+async fn an_es512_token_needs_the_issuers_key_and_valid_claims() {
+    let (issuer, folder) = (Issuer::start().await, tempfile::tempdir().expect("a directory"));
+    let text = issuer.configuration("  claimMappings: {username: {claim: sub, prefix: ''}}");
+    let file = write(folder.path(), "authentication.yaml", &text);
+    let rig = Rig::start_with(|config| config.access.issuers = Issuers::File(file)).await;
+    let (own, other) = (&issuer.es512, &p521::ecdsa::SigningKey::random(&mut OsRng));
+    for (key, exp, name) in [(own, u32::MAX, Some("a")), (own, 1, None), (other, u32::MAX, None)] {
+        let claims = json!({"iss": issuer.remote.url, "aud": "kubernetes", "sub": "a", "exp": exp});
+        let token = stdx::jwt::sign_es512(key, &claims).expect("a token");
+        assert_eq!(by_token(&rig, &token).await.map(|user| user.name).as_deref(), name);
+    }
 }
 
 /// Mappings by CEL expressions, with both kinds of validation rules.

@@ -8,8 +8,8 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
+use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{DecodingKey, Header};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,23 +75,19 @@ impl Keys {
         })
     }
 
-    /// Returns the first result of `check` among the keys that may have signed a token with this header.
+    /// Returns the first result of `check` among the keys that may have signed a token with this key id.
     pub async fn verify<T>(
         &self,
-        header: &Header,
+        id: Option<&str>,
         check: impl Fn(&DecodingKey) -> Option<T>,
     ) -> Result<Option<T>, String> {
         let known = self.current.load_full();
-        if let Some(verified) = candidates(&known, header).iter().find_map(&check) {
+        if let Some(verified) = candidates(&known, id).iter().find_map(&check) {
             return Ok(Some(verified));
         }
         self.refresh().await?;
         let current = self.current.load_full();
-        Ok(if current == known {
-            None
-        } else {
-            candidates(&current, header).iter().find_map(&check)
-        })
+        Ok(if current == known { None } else { candidates(&current, id).iter().find_map(&check) })
     }
 
     /// Fetches the keys, unless another request just has.
@@ -172,17 +168,16 @@ impl Keys {
     }
 }
 
-/// Keys with the id and the kind that a token's header names.
-fn candidates(keys: &[Jwk], header: &Header) -> Vec<DecodingKey> {
-    let has_id = |key: &&Jwk| header.kid.is_none() || key.common.key_id == header.kid;
-    let keys = keys.iter().filter(has_id).filter_map(|key| DecodingKey::from_jwk(key).ok());
-    keys.filter(|key| key.family() == header.alg.family()).collect()
+/// Keys with the id that a token's header names; all if it names none.
+fn candidates(keys: &[Jwk], id: Option<&str>) -> Vec<DecodingKey> {
+    let has_id = |key: &&Jwk| id.is_none() || key.common.key_id.as_deref() == id;
+    keys.iter().filter(has_id).filter_map(|key| DecodingKey::from_jwk(key).ok()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jsonwebtoken::{Algorithm, EncodingKey, Validation};
+    use jsonwebtoken::{Algorithm, EncodingKey, Header, Validation};
     use parking_lot::Mutex;
     use serde_json::json;
 
@@ -236,7 +231,7 @@ mod tests {
             let check = |key: &DecodingKey| {
                 jsonwebtoken::decode::<Value>(token, key, &Validation::new(header.alg)).ok()
             };
-            keys.verify(&header, check).await.unwrap().is_some()
+            keys.verify(header.kid.as_deref(), check).await.unwrap().is_some()
         };
         let old = rotate();
         assert!(accepts(&old).await);

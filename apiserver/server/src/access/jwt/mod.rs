@@ -2,7 +2,7 @@
 //! `--oidc-*` flags.
 //!
 //! The issuer in the token selects the authenticator, so that only one verifies the signature. Its claims are then
-//! [mapped](claims) to a user, by name or by CEL expressions. Distributed claims and ES512 are not supported.
+//! [mapped](claims) to a user, by name or by CEL expressions. Distributed claims are not supported.
 
 pub mod claims;
 pub mod configuration;
@@ -12,9 +12,10 @@ pub mod validation;
 
 use api::status::FieldError;
 use async_trait::async_trait;
-use jsonwebtoken::{Algorithm, Validation, dangerous};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, dangerous};
 use serde_json::Value;
 use std::time::Duration;
+use stdx::jwt::{ES512, unverified_header, verify_es512};
 use stdx::reload::Reload;
 
 use self::configuration::{AuthenticationConfiguration, JwtAuthenticator};
@@ -31,8 +32,8 @@ const CACHE_TTL: Duration = Duration::from_secs(10);
 /// Seconds that the issuer's clock may be ahead.
 const CLOCK_SKEW: i64 = 300;
 /// Supported signature algorithms.
-pub const ALGORITHMS: [&str; 8] =
-    ["ES256", "ES384", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
+pub const ALGORITHMS: [&str; 9] =
+    ["ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
 
 /// Authenticator for tokens of all issuers.
 pub struct JwtTokens(Reload<Loaded, Error>);
@@ -46,7 +47,7 @@ struct Loaded {
 struct Issuer {
     configuration: JwtAuthenticator,
     expressions: Expressions,
-    algorithms: Vec<Algorithm>,
+    algorithms: Vec<String>,
     keys: Keys,
 }
 
@@ -84,19 +85,16 @@ impl Loaded {
         algorithms: &[String],
         own: &[String],
     ) -> Result<Self, Error> {
-        let algorithms = algorithms.iter().map(|name| {
-            let is_supported = ALGORITHMS.contains(&name.as_str());
-            let parsed = name.parse().ok().filter(|_| is_supported);
-            parsed.ok_or_else(|| Error::Access(format!("oidc: unsupported signing alg: {name:?}")))
-        });
-        let algorithms = algorithms.collect::<Result<Vec<Algorithm>, _>>()?;
+        if let Some(name) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
+            return Err(Error::Access(format!("oidc: unsupported signing alg: {name:?}")));
+        }
         let expressions = validate(configuration, own).map_err(|errors| invalid(&errors))?;
         let issuers = configuration.jwt.iter().zip(expressions).map(|(one, expressions)| {
             let keys = Keys::new(&one.issuer)?;
             Ok::<_, Error>(Issuer {
                 configuration: one.clone(),
                 expressions,
-                algorithms: algorithms.clone(),
+                algorithms: algorithms.to_vec(),
                 keys,
             })
         });
@@ -158,22 +156,16 @@ impl Issuer {
     }
 
     async fn verify(&self, token: &str) -> Result<Value, String> {
-        let header = jsonwebtoken::decode_header(token).map_err(|error| error.to_string())?;
-        if !self.algorithms.contains(&header.alg) {
+        let header = unverified_header(token).ok_or("oidc: malformed jwt")?;
+        let (name, id) = (header["alg"].as_str().unwrap_or_default(), header["kid"].as_str());
+        if !self.algorithms.iter().any(|allowed| allowed == name) {
             let wanted = &self.algorithms;
             return Err(format!(
-                "oidc: id token signed with unsupported algorithm, expected {wanted:?} got {:?}",
-                header.alg
+                "oidc: id token signed with unsupported algorithm, expected {wanted:?} got {name:?}"
             ));
         }
-        let mut validation = Validation::new(header.alg);
-        validation.validate_exp = false;
-        validation.validate_aud = false;
-        validation.required_spec_claims.clear();
-        let verified = self
-            .keys
-            .verify(&header, |key| jsonwebtoken::decode::<Value>(token, key, &validation).ok());
-        let claims = verified.await?.ok_or("failed to verify signature")?.claims;
+        let verified = self.keys.verify(id, |key| signed_claims(token, name, key));
+        let claims = verified.await?.ok_or("failed to verify signature")?;
         self.check_audience(&claims)?;
         check_times(&claims, jiff::Timestamp::now().as_second())?;
         Ok(claims)
@@ -190,6 +182,21 @@ impl Issuer {
             false => Err(format!("oidc: expected audience in {wanted:?} got {found:?}")),
         }
     }
+}
+
+/// Claims of a token, if the key is one for the algorithm and has signed it.
+fn signed_claims(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Value> {
+    if algorithm == ES512 {
+        let point = key.try_get_as_bytes().ok().filter(|_| key.family() == AlgorithmFamily::Ec)?;
+        return verify_es512(token, point);
+    }
+    let algorithm =
+        algorithm.parse::<Algorithm>().ok().filter(|one| one.family() == key.family())?;
+    let mut validation = Validation::new(algorithm);
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    validation.required_spec_claims.clear();
+    Some(jsonwebtoken::decode(token, key, &validation).ok()?.claims)
 }
 
 /// Checks `exp` and `nbf` against the time in seconds.
