@@ -31,10 +31,10 @@ def prepare(cache: str) -> str | None:
     if binary.is_file():
         return None
     if os.environ.get('TRIREME_RELEASED'):
-        return f'TRIREME_RELEASED: no file {binary}'
+        return f'the file {binary} of TRIREME_RELEASED'
     archive = subprocess.run(['git', 'archive', RELEASE], cwd=REPOSITORY, capture_output=True, check=False)
     if archive.returncode:
-        return f'this clone lacks commit {RELEASE}: fetch its history, or set TRIREME_RELEASED'
+        return f'commit {RELEASE} in the git history, or TRIREME_RELEASED'
     with tempfile.TemporaryDirectory(dir=cache) as source:
         subprocess.run(['tar', '-x'], cwd=source, input=archive.stdout, check=True)
         # The release's own configuration needs mold and ccache.
