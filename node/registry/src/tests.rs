@@ -1,5 +1,5 @@
 //! References, credentials and host configurations. Pulls are tested in
-//! `tests/suite/tests/image_pull.rs`.
+//! `tests/suite/tests/cluster/image_pull.rs`.
 
 use crate::hosts::Hosts;
 use crate::{Credential, Keyring, Reference};

@@ -39,7 +39,13 @@ impl Namespace {
     /// Clients for a namespace that exists already.
     pub fn existing(cluster: &Cluster, name: &str) -> Result<Self> {
         let kubectl = Kubectl { namespace: Some(name.to_owned()), ..cluster.kubectl() };
-        Ok(Self { client: cluster.client()?, kubectl, name: name.to_owned() })
+        // With two addresses of one master, the client would switch between them when that master is busy.
+        let client = if cluster.masters().len() == 1 {
+            cluster.client_of_front()?
+        } else {
+            cluster.client()?
+        };
+        Ok(Self { client, kubectl, name: name.to_owned() })
     }
 
     /// Path of a collection; `resource` is group, version and resource, such as `v1/pods` or `apps/v1/statefulsets`.

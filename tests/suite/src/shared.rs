@@ -11,7 +11,10 @@ use tokio::sync::{OnceCell, RwLock, RwLockReadGuard};
 use crate::namespace::Namespace;
 
 /// Number of tests that use the cluster at once, whatever the number of threads: its nodes must hold all their Pods.
-const MAX_USERS: u32 = 12;
+const MAX_USERS: u32 = 8;
+/// Pods and their owners, owners first.
+const WORKLOADS: [&str; 4] =
+    ["apps/v1/deployments", "apps/v1/replicasets", "apps/v1/statefulsets", "v1/pods"];
 
 /// A cluster in a `static`. It starts with the first test that acquires it, and runs until
 /// [`stop`](Self::stop) or the end of the program.
@@ -60,11 +63,13 @@ impl ClusterRef {
         Namespace::create(self, name).await
     }
 
-    /// Deletes the test's namespaces, whose Pods would fill the nodes.
+    /// Deletes the test's Pods, which would fill the nodes. Deleting a namespace costs requests for every kind.
     pub async fn release(self) -> Result<()> {
         for name in self.namespaces.take() {
-            let path = format!("/api/v1/namespaces/{name}");
-            self.client()?.request(Method::DELETE, &path, None).await?;
+            let ns = Namespace::existing(&self, &name)?;
+            for resource in WORKLOADS {
+                ns.client.request(Method::DELETE, &ns.path(resource), None).await?;
+            }
         }
         Ok(())
     }

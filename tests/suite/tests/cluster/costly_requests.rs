@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config};
 use futures::future::{join_all, try_join_all};
-use harness::{Cluster, MemoryLimit, Options, Writer};
+use harness::{Cluster, Load, MemoryLimit, Options, Slot, Writer};
 use http::{Method, Request, StatusCode, header::CONTENT_TYPE};
 use http_body_util::BodyExt;
 use requirements::require;
@@ -37,7 +37,9 @@ struct Case {
 async fn costly_requests_are_rejected_without_failing_others() -> Result<()> {
     require!(Root);
     let options = Options { masters: 1, ..Options::simulated(0) };
-    let mut cluster = Cluster::isolated(options).await?;
+    // The requests keep all processors busy, and the client gives up a master that answers no ping for 2 s.
+    let _slot = Slot::isolated(Load::Exclusive).await?;
+    let mut cluster = Cluster::start(options).await?;
     let pid = cluster.pid("master-1").await?;
     let limit = MemoryLimit::of(pid, MEMORY)?;
     let client = cluster.client_of("master-1")?;

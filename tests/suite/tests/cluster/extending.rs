@@ -1,13 +1,14 @@
-//! Extensions of the API: custom resources, admission policies and webhooks, on three masters.
+//! Extensions of the API: custom resources, admission policies and webhooks.
 
 use anyhow::{Context, Result};
-use harness::Cluster;
+use harness::{Cluster, Options};
 use http::{Method, Response};
 use http_body_util::BodyExt as _;
 use requirements::require;
 use serde_json::{Value, json};
 use stdx::pki::{Authority, CertSpec};
 use stdx::{Shutdown, tls};
+use suite::namespace::Namespace;
 use suite::wait::{until, until_some};
 use suite::{DEV, KUBECTL};
 use tokio::net::TcpListener;
@@ -35,12 +36,12 @@ fn definition(group: &str) -> Value {
     }})
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_new_resource_is_served_by_every_master_at_once() -> Result<()> {
     require!(DEV, KUBECTL);
-    let cluster = CLUSTER.acquire().await?;
+    let mut cluster = Cluster::isolated(Options::simulated(0)).await?;
     let group = "served.example.com";
-    let ns = cluster.namespace("served").await?;
+    let ns = Namespace::create(&cluster, "served").await?;
     ns.client.request(Method::POST, DEFINITIONS, Some(&definition(group))).await?;
     let path = format!("/apis/{group}/v1/namespaces/served/widgets");
     for master in cluster.masters() {
@@ -58,7 +59,7 @@ async fn a_new_resource_is_served_by_every_master_at_once() -> Result<()> {
     }
     let listed = ns.kubectl.stdout(&["get", "widgets.served.example.com", "-o", "name"]).await?;
     assert_eq!(listed.lines().count(), cluster.masters().len(), "{listed}");
-    cluster.release().await
+    cluster.stop().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,11 +205,11 @@ async fn webhook(cluster: &Cluster, shutdown: &Shutdown) -> Result<(String, Stri
     Ok((url, authority.cert_pem().to_owned()))
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_webhook_changes_and_rejects_objects() -> Result<()> {
     require!(DEV);
-    let cluster = CLUSTER.acquire().await?;
-    let ns = cluster.namespace("webhooks").await?;
+    let mut cluster = Cluster::isolated(Options::simulated(0)).await?;
+    let ns = Namespace::create(&cluster, "webhooks").await?;
     let shutdown = Shutdown::new();
     let (url, authority) = webhook(&cluster, &shutdown).await?;
     let bundle = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, authority);
@@ -237,5 +238,5 @@ async fn a_webhook_changes_and_rejects_objects() -> Result<()> {
         assert!(error.to_string().contains("bad is not allowed"), "{error}");
     }
     shutdown.trigger();
-    cluster.release().await
+    cluster.stop().await
 }

@@ -152,6 +152,11 @@ async fn other_nodes_serve_an_image_whose_registry_is_down() -> Result<()> {
         list.lines().filter(|line| line.contains(&image)).count()
     };
     until("one node has the image", || async { nodes_with_image().await == 1 }).await;
+    // Nodes find images by each other's status. An earlier pull would fail and back off.
+    until("the status of that node lists the image", || async {
+        ns.client.text("/api/v1/nodes/node-1").await.is_ok_and(|node| node.contains(&image))
+    })
+    .await;
     drop((registry, proxy));
     ns.pod("second", pod("node-2", &image, "IfNotPresent")).await?;
     ns.until_ready("second").await;

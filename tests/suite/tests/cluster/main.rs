@@ -34,13 +34,14 @@ use harness::{Options, repository_file};
 use requirements::Requirement::Containers;
 use suite::shared::SharedCluster;
 
-/// Three masters and two nodes, which are simulated if this machine can't run containers.
+/// Two nodes, which are simulated if this machine can't run containers, and one master: a client that leaves a busy
+/// master for another repeats its requests, and finds what it creates already there.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
     if !Containers.is_met() {
-        return Options::simulated(2).with_upstream_profile();
+        return Options { masters: 1, ..Options::simulated(2) }.with_upstream_profile();
     }
     let provider = repository_file("tests/suite/credential-provider").display().to_string();
-    let mut options = dns::options();
+    let mut options = Options { masters: 1, ..dns::options() };
     options.flags.extend([
         "--node-flag=--image-trust-nodes".to_owned(),
         format!("--node-flag=--image-credential-provider-config={provider}/config.yaml"),
