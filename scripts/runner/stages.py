@@ -15,7 +15,7 @@ BINARY = str(TARGET / "debug/trireme")
 SUITE = "suite/cluster"
 SLOW = "slow::"
 # The suite itself limits how many clusters run at once.
-SUITE_THREADS = "--test-threads=16"
+SUITE_THREADS = "--test-threads=12"
 
 
 @dataclass(frozen=True)
