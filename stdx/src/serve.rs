@@ -8,17 +8,15 @@
 mod address;
 mod connection_limit;
 mod date;
-mod deferred_ping;
 mod protocol_timeout;
 mod write_coalescing;
 
 pub use address::{Address, Listener};
-pub use deferred_ping::DeferredPing;
 
 use crate::Shutdown;
 use bytes::Bytes;
 use connection_limit::ConnectionLimit;
-use http::{Request, Response, Version};
+use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::body::Incoming;
@@ -33,7 +31,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -89,6 +87,19 @@ pub fn full(bytes: impl Into<Bytes>) -> Body {
 /// An empty body.
 pub fn empty() -> Body {
     Empty::new().map_err(|never: Infallible| match never {}).boxed_unsync()
+}
+
+/// Has no effect; for callers written against 0.1.0.
+#[derive(Debug)]
+pub struct DeferredPing;
+
+impl DeferredPing {
+    /// Returns the connection as it is.
+    #[deprecated(note = "pings are acknowledged at once")]
+    #[allow(clippy::new_ret_no_self, reason = "a released name")]
+    pub fn new<I>(inner: I, _is_http2: Arc<AtomicBool>) -> I {
+        inner
+    }
 }
 
 /// A listener.
@@ -283,16 +294,13 @@ where
         .keep_alive_interval(Some(Duration::from_secs(20)))
         .timer(TokioTimer::new());
     let pending = PendingRequests::default();
-    let is_http2 = Arc::new(AtomicBool::new(false));
     let stream =
         CoalescedWrites::new(ProtocolTimeout::new(stream, REQUEST_HEAD_TIMEOUT), pending.clone());
-    let stream = DeferredPing::new(stream, is_http2.clone());
     let first_request_due = Instant::now() + FIRST_REQUEST_TIMEOUT;
     let has_request = Arc::new(Notify::new());
     let arrived = has_request.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         arrived.notify_one();
-        is_http2.store(request.version() == Version::HTTP_2, Ordering::Relaxed);
         // In a box: hyper and Tokio would move all its bytes several times, and keep them for a streamed body.
         let response = Box::pin(service(peer.clone(), request));
         let one = pending.add();

@@ -131,58 +131,6 @@ async fn connections_beyond_the_limit_wait() {
     assert_eq!(open[1].load(Ordering::Relaxed), 2, "most at once");
 }
 
-/// An HTTP/2 frame: type, flags, stream and payload.
-type RawFrame = (u8, u8, u8, Vec<u8>);
-
-async fn write_frame(stream: &mut DuplexStream, (kind, flags, id, payload): RawFrame) {
-    let head = [0, 0, payload.len().try_into().unwrap(), kind, flags, 0, 0, 0, id];
-    stream.write_all(&[&head[..], &payload].concat()).await.unwrap();
-}
-
-async fn read_frame(stream: &mut DuplexStream) -> RawFrame {
-    let mut head = [0; 9];
-    stream.read_exact(&mut head).await.unwrap();
-    let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
-    stream.read_exact(&mut payload).await.unwrap();
-    (head[3], head[4], head[8], payload)
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_probe_of_a_grpc_client_is_acknowledged_between_two_later_frames() {
-    const DATA: u8 = 0;
-    const HEADERS: u8 = 1;
-    const SETTINGS: u8 = 4;
-    const PING: u8 = 6;
-    const END_STREAM: u8 = 1;
-    const END_HEADERS: u8 = 4;
-    let (probe, body) = (vec![2, 4, 16, 16, 9, 14, 7, 7], &[7; 5000][..]);
-    let connect =
-        serve_in_memory(8, Shutdown::new(), move |_, _| async move { Response::new(full(body)) });
-    let mut stream = connect();
-    stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-    write_frame(&mut stream, (SETTINGS, 0, 0, Vec::new())).await;
-    let mut acknowledged = Vec::new();
-    for call in 0..8 {
-        // `GET /` with the scheme `http`, from the static table of headers.
-        let request = (HEADERS, END_STREAM | END_HEADERS, 2 * call + 1, vec![0x82, 0x84, 0x86]);
-        write_frame(&mut stream, request).await;
-        let mut received = Vec::new();
-        while received.len() < body.len() {
-            match read_frame(&mut stream).await {
-                (DATA, _, _, payload) => received.extend(payload),
-                (PING, _, _, payload) => acknowledged.push((call, payload)),
-                _ => {}
-            }
-        }
-        assert!(received == body);
-        if call == 0 {
-            write_frame(&mut stream, (PING, 0, 0, probe.clone())).await;
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    }
-    assert_eq!(acknowledged, [(4, probe)]);
-}
-
 #[tokio::test]
 async fn a_request_may_have_many_headers() {
     use hyper::client::conn::{http1, http2};

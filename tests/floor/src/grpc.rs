@@ -11,8 +11,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use prost::Message;
 use proto::etcdserverpb::{PutResponse, RangeResponse, ResponseHeader, StatusResponse};
-use std::sync::{Arc, LazyLock};
-use stdx::serve::DeferredPing;
+use std::sync::LazyLock;
 use tokio::net::TcpStream;
 
 /// HTTP/2 flow-control window of a connection, in bytes.
@@ -28,7 +27,6 @@ static RANGE: LazyLock<Bytes> =
 /// Serves a client's connection.
 pub(crate) async fn serve(stream: TcpStream, quorum: Quorum) -> Result<()> {
     stream.set_nodelay(true)?;
-    let stream = DeferredPing::new(stream, Arc::new(true.into()));
     let mut builder = h2::server::Builder::new();
     let handshake = builder.initial_connection_window_size(WINDOW_SIZE).handshake(stream);
     let (mut connection, mut calls) = (handshake.await?, FuturesUnordered::new());
