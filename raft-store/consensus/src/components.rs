@@ -9,7 +9,6 @@ use tokio::sync::{mpsc, watch};
 use crate::{
     Config, LeaderService, Reserve, StateMachine,
     adapter::Raft,
-    commit_delay::Groups,
     components::leadership_changes::Publishers,
     disk_space::DiskSpace,
     early_commit::EarlyCommits,
@@ -26,8 +25,7 @@ use crate::{
     membership::MembershipChanges,
     net::link::Links,
     peers::{PeerEvent, Peers},
-    precise_timer::PreciseTimer,
-    proposals::{self, Proposal, Proposals},
+    proposals::Proposals,
     read_index::{ReadIndexes, Waiter},
     removed_members::RemovedMembers,
     replica::Replica,
@@ -74,21 +72,18 @@ pub(crate) struct Foundation {
     pub(crate) service: Arc<dyn LeaderService>,
     /// Directory for snapshots in transfer.
     pub(crate) scratch: PathBuf,
-    /// Timer of the commit delay.
-    pub(crate) timer: PreciseTimer,
 }
 
 /// Channels between components, for their tasks.
 pub(crate) struct Channels {
     publishers: Publishers,
-    groups: Groups<Proposal>,
     reads: mpsc::Receiver<Waiter>,
     peer_events: mpsc::Receiver<PeerEvent>,
 }
 
 impl Components {
     pub(crate) fn new(config: &Config, foundation: Foundation) -> io::Result<(Self, Channels)> {
-        let Foundation { raft, applied, identity, links, log, machine, service, scratch, timer } =
+        let Foundation { raft, applied, identity, links, log, machine, service, scratch } =
             foundation;
         let stop = Shutdown::new();
         let (leadership_in, leadership) = watch::channel(Leadership::of(&raft));
@@ -103,7 +98,7 @@ impl Components {
 
         let (r, p) = shared();
         let leader_client = Arc::new(LeaderClient::new(r, p, service.clone()));
-        let (proposals, groups) = Proposals::new(replica.clone(), leader_client.clone(), timer);
+        let proposals = Proposals::new(replica.clone(), leader_client.clone());
         let early_commits = Arc::new(EarlyCommits::new(replica.clone(), log.clone()));
         let (read_indexes, reads) = ReadIndexes::new(
             replica.clone(),
@@ -152,12 +147,12 @@ impl Components {
             transfers,
             elections,
         };
-        Ok((components, Channels { publishers, groups, reads, peer_events }))
+        Ok((components, Channels { publishers, reads, peer_events }))
     }
 
     /// Starts the tasks of all components. They run until the member ends.
     pub(crate) fn spawn_tasks(self: &Arc<Self>, channels: Channels) {
-        let Channels { publishers, groups, reads, peer_events } = channels;
+        let Channels { publishers, reads, peer_events } = channels;
         spawn("consensus-leadership", leadership_changes::follow(self.clone(), publishers));
         spawn("consensus-peer-events", self.clone().handle_peer_events(peer_events));
         let stop = self.replica.stop.clone();
@@ -167,9 +162,6 @@ impl Components {
         let commits = self.early_commits.clone().run(self.peers.announcements());
         let tasks = &self.peers.links.tasks;
         tasks.spawn("consensus-early-commit", async move { _ = stop.guard(commits).await });
-        let stop = self.replica.stop.clone();
-        let submitting = proposals::submit(groups, self.replica.clone(), self.log.clone());
-        tasks.spawn("consensus-proposals", async move { _ = stop.guard(submitting).await });
         spawn("consensus-leader-silence", self.leader_silence.clone().run());
         spawn("consensus-health", self.health.clone().run(self.transfers.clone()));
         let (disk_space, transfers) = (self.disk_space.clone(), self.transfers.clone());

@@ -14,7 +14,7 @@
 //! | topic | module |
 //! |---|---|
 //! | how a failed leader is detected and replaced | [`failure_detection`] |
-//! | group commit, fsync | `log::writer`, [`commit_delay`] |
+//! | group commit, fsync | `log::writer` |
 //! | writes through followers in one round trip | [`early_commit`] |
 //! | linearizable reads | [`read_index`] |
 //! | requests through elections, without taking effect twice | [`proposals`] |
@@ -28,7 +28,6 @@
 
 mod adapter;
 mod bootstrap;
-mod commit_delay;
 mod components;
 mod config;
 mod damage;
@@ -55,7 +54,6 @@ mod log_compaction;
 mod membership;
 mod net;
 mod peers;
-mod precise_timer;
 mod proposals;
 mod read_index;
 mod removed_members;

@@ -149,11 +149,6 @@ impl LogStore {
         self.shared.fsync_latency.histogram()
     }
 
-    /// Mean duration of the last few fsyncs.
-    pub(crate) fn fsync_mean(&self) -> Duration {
-        self.shared.fsync_latency.mean()
-    }
-
     /// 99th percentile of recent fsyncs; `None` while there are too few.
     pub(crate) fn fsync_p99(&self) -> Option<Duration> {
         self.shared.fsync_latency.p99()

@@ -7,7 +7,6 @@
 pub(crate) mod bare;
 pub(crate) mod confirmations;
 pub(crate) mod connector;
-mod deferred;
 mod heartbeats;
 mod limits;
 pub(crate) mod link;
@@ -19,11 +18,7 @@ mod streams;
 
 use std::{collections::VecDeque, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
-use futures::{
-    FutureExt, Stream, StreamExt,
-    future::{BoxFuture, ready},
-    stream::BoxStream,
-};
+use futures::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend, RaftNetworkFactory,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -48,7 +43,7 @@ use crate::{
     StateMachine,
     adapter::Snapshot,
     snapshot::{self, Checkpoint, Progress},
-    types::{LogId, Node, TypeConfig, Vote},
+    types::{Node, TypeConfig, Vote},
     wire,
 };
 use confirmations::Sent;
@@ -159,7 +154,7 @@ impl NetStreamAppend<TypeConfig> for Network {
             let unanswered = Unanswered::new(self);
             let sent = unanswered.clone();
             let input = futures::stream::iter([first]).chain(input);
-            let input = input.filter(move |request| ready(sent.add_if_needed(request)));
+            let input = input.inspect(move |request| sent.add(request));
             let input = input.map(wire::append_request);
             let answer = move |response: &Rpc<_>| unanswered.answer(response);
             let link = self.link();
@@ -182,40 +177,21 @@ struct Unanswered {
     links: Arc<Links>,
     link: Arc<Link>,
     requests: Arc<Mutex<VecDeque<Sent>>>,
-    /// Position up to which the member has reported its log as durable.
-    matched: Arc<Mutex<Option<LogId>>>,
 }
 
 impl Unanswered {
     fn new(network: &Network) -> Self {
-        Self {
-            links: network.links.clone(),
-            link: network.link(),
-            requests: Arc::default(),
-            matched: Arc::default(),
-        }
+        Self { links: network.links.clone(), link: network.link(), requests: Arc::default() }
     }
 
-    /// Adds a request, unless it only tells a commit that the member has found [early](crate::early_commit). If the
-    /// announcement was lost, the next heartbeat tells it.
-    fn add_if_needed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        if request.entries.is_empty() {
-            let known = (*self.link.announced.lock()).min(*self.matched.lock());
-            if known.is_some() && request.leader_commit <= known {
-                return false;
-            }
-        }
+    fn add(&self, request: &AppendEntriesRequest<TypeConfig>) {
         let number = self.links.confirmations.next_number();
         self.requests.lock().push_back(Sent { term: request.vote.leader_id.term, number });
-        true
     }
 
     /// Matches a response to the oldest request. A conflict of logs confirms the leader, too.
     fn answer(&self, response: &Rpc<StreamAppendResult<TypeConfig>>) {
         let request = self.requests.lock().pop_front();
-        if let Ok(Ok(matched)) = response {
-            *self.matched.lock() = *matched;
-        }
         if let (Some(request), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) =
             (request, response)
         {

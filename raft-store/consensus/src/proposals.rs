@@ -1,7 +1,7 @@
 //! Proposals: requests to append an entry to the log.
 //!
-//! The leader proposes to its local core, [in groups](crate::commit_delay); other members forward proposals to it. A
-//! proposal is repeated after an election only if it cannot take effect twice.
+//! The leader proposes to its local core; other members forward proposals to it. A proposal is
+//! repeated after an election only if it cannot take effect twice.
 //!
 //! To make that decidable, a proposal is valid for one term. When the leader of that term is lost,
 //! its entry may or may not be in the logs of the others. That is settled once the first entry of
@@ -11,22 +11,16 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use openraft::{
-    errors::ClientWriteError, impls::ProgressResponder, raft::ClientWriteResult,
-    vote::leader_id_std,
-};
+use openraft::{errors::ClientWriteError, impls::ProgressResponder, vote::leader_id_std};
 use proto::peer::forward_request::Request;
 use tokio::time::Instant;
 
 use crate::{
     Error,
-    commit_delay::{self, Groups, Queue},
     leader_client::LeaderClient,
     leadership::Leader,
-    log::LogStore,
-    precise_timer::PreciseTimer,
     replica::Replica,
-    types::{Command, LogId, TypeConfig},
+    types::{Command, LogId},
 };
 
 /// Bytes of the largest proposal.
@@ -36,38 +30,11 @@ pub(crate) const MAX_PROPOSAL: usize = 32 << 20;
 pub(crate) struct Proposals {
     replica: Arc<Replica>,
     leader_client: Arc<LeaderClient>,
-    queue: Queue<Proposal>,
-}
-
-/// A proposal for the local core.
-pub(crate) struct Proposal {
-    term: u64,
-    payload: Bytes,
-    responder: ProgressResponder<TypeConfig, ClientWriteResult<TypeConfig>>,
-}
-
-/// Passes proposals to the core until it stops. In the core's task, so that it gets a whole group at once.
-pub(crate) async fn submit(mut groups: Groups<Proposal>, replica: Arc<Replica>, log: LogStore) {
-    while let Some(group) = groups.next(|| log.fsync_mean()).await {
-        for Proposal { term, payload, responder } in group {
-            let expected = leader_id_std::CommittedLeaderId::new(term);
-            let write = replica.raft.write(Command(payload));
-            if write.with_leader(expected).responder(responder).await.is_err() {
-                return;
-            }
-        }
-    }
 }
 
 impl Proposals {
-    /// Returns the proposals that wait for [`submit`], too.
-    pub(crate) fn new(
-        replica: Arc<Replica>,
-        leader_client: Arc<LeaderClient>,
-        timer: PreciseTimer,
-    ) -> (Self, Groups<Proposal>) {
-        let (queue, groups) = commit_delay::queue(timer);
-        (Self { replica, leader_client, queue }, groups)
+    pub(crate) fn new(replica: Arc<Replica>, leader_client: Arc<LeaderClient>) -> Self {
+        Self { replica, leader_client }
     }
 
     /// Proposes to the leader, through elections, and waits until the leader has applied the entry.
@@ -98,13 +65,16 @@ impl Proposals {
     /// be in some.
     pub(crate) async fn propose_locally(&self, term: u64, payload: Bytes) -> Result<(), Error> {
         let (responder, done) = ProgressResponder::complete_only();
-        let proposal = Proposal { term, payload, responder };
-        let _in_progress = self.queue.add(proposal).await.ok_or(Error::Stopped)?;
+        let expected = leader_id_std::CommittedLeaderId::new(term);
+        let write = self.replica.raft.write(Command(payload));
+        if write.with_leader(expected).responder(responder).await.is_err() {
+            return Err(Error::Stopped);
+        }
         match done.await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(ClientWriteError::LogEntryDiscarded(_))) => Err(Error::LeaderChanged),
             Ok(Err(_)) => Err(Error::NotLeader),
-            // The core has stopped, perhaps after it had accepted the proposal.
+            // The core stopped after it had accepted the proposal.
             Err(_) => Err(Error::LeaderChanged),
         }
     }

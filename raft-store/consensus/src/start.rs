@@ -36,7 +36,6 @@ use crate::{
     lifecycle::Outcome,
     log::LogStore,
     net::{Factory, link::Links, service},
-    precise_timer::PreciseTimer,
     task_group::TaskGroup,
     types::LogId,
 };
@@ -101,9 +100,7 @@ pub async fn start_on<L: Accept>(
     let (raft, applied) = links.tasks.enter(starting).await?;
     bootstrap::form_cluster(&config, &raft).await?;
 
-    let timer = PreciseTimer::new().map_err(|source| Error::io("creating a timer", source))?;
-    let foundation =
-        Foundation { raft, applied, identity, links, log, machine, service, scratch, timer };
+    let foundation = Foundation { raft, applied, identity, links, log, machine, service, scratch };
     let (components, channels) = Components::new(&config, foundation)
         .map_err(|source| Error::io("reading the list of removed members", source))?;
     let components = Arc::new(components);

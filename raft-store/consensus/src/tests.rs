@@ -8,5 +8,6 @@ mod early_commits;
 mod failover;
 mod membership;
 mod proposals;
+mod released_protocol;
 mod slow_links;
 mod snapshots;

@@ -1,5 +1,5 @@
-//! Latency of the log's fsyncs: a histogram since the start, for metrics; a recent percentile, by which the leader
-//! compares its disk with its followers'; and a mean, which limits the [commit delay](crate::commit_delay).
+//! Latency of the log's fsyncs: a histogram since the start, for metrics, and a recent percentile, by which the leader
+//! compares its disk with its followers'.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -12,8 +12,6 @@ const MAX_SAMPLES: usize = 256;
 const SAMPLE_WINDOW: Duration = Duration::from_secs(10);
 /// Minimum samples for a percentile.
 const MIN_SAMPLES: usize = 8;
-/// Samples in the mean.
-const MEAN_SAMPLES: u32 = 8;
 
 /// Histogram buckets: 1, 2, 4 … 8192 ms.
 const BUCKETS: usize = 14;
@@ -62,13 +60,6 @@ impl FsyncLatency {
         self.histogram.lock().clone()
     }
 
-    /// Mean of the last fsyncs. After a start, missing ones count as zero.
-    pub(crate) fn mean(&self) -> Duration {
-        let recent = self.recent.lock();
-        let last = recent.iter().rev().take(MEAN_SAMPLES as usize);
-        last.map(|(_, took)| *took).sum::<Duration>() / MEAN_SAMPLES
-    }
-
     /// 99th percentile of the recent fsyncs; `None` while there are too few.
     pub(crate) fn p99(&self) -> Option<Duration> {
         let mut recent: Vec<Duration> = {
@@ -105,13 +96,6 @@ mod tests {
         let histogram = latency.histogram();
         assert_eq!((&histogram.counts[..3], histogram.slower), (&[1, 1, 1][..], 1));
         assert_eq!(histogram.total, MS(9006));
-    }
-
-    #[test]
-    fn the_mean_is_of_the_last_fsyncs() {
-        let latency = latency(100, MS(2));
-        (0..MEAN_SAMPLES / 2).for_each(|_| latency.record(MS(4)));
-        assert_eq!(latency.mean(), MS(3));
     }
 
     #[tokio::test(start_paused = true)]

@@ -34,7 +34,6 @@ use crate::{
     Network,
     identity::Identity,
     task_group::{TaskGroup, outside_group},
-    types::LogId,
 };
 
 /// Id of the cluster that the request is for; 0 if the sender does not know it yet.
@@ -174,7 +173,6 @@ impl Links {
             up_since,
             round_trips: RoundTrips::default(),
             needs_grpc: AtomicBool::new(false),
-            announced: Mutex::default(),
         }
     }
 }
@@ -194,8 +192,6 @@ pub(crate) struct Link {
     up_since: UpSince,
     /// Whether the last control stream got no upgrade, so that append streams don't try.
     needs_grpc: AtomicBool,
-    /// The last [announcement](crate::early_commit) to the member.
-    pub(super) announced: Mutex<Option<LogId>>,
 }
 
 impl Link {

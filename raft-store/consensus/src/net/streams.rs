@@ -1,20 +1,12 @@
 //! Handlers of the two streaming calls, which are served over gRPC and as [bare streams](super::bare).
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use futures::{Stream, StreamExt, stream::BoxStream};
-use proto::peer::{self as pb, forward_request::Request, forward_response::Failure};
+use proto::peer::{self as pb, forward_request::Request};
 use tonic::Status;
 
-use super::{
-    bare::with_extras,
-    deferred::{Deferred, Urgency},
-    link::Messages,
-    requests,
-};
+use super::{bare::with_extras, link::Messages, requests};
 use crate::{components::Components, wire};
 
 /// Requests of one member's control stream in progress at once.
@@ -28,15 +20,11 @@ pub(super) fn append(
 ) -> Messages<pb::AppendResponse> {
     let detector = components.leader_silence.clone();
     detector.stream_started(from);
-    // Reads wait for the responses to heartbeats, whose stream never carries entries.
-    let is_replication = Arc::new(AtomicBool::new(false));
-    let has_entries = is_replication.clone();
     let requests = requests.scan((), move |(), message| {
         let request = message.ok().map(wire::to_append_request);
         std::future::ready(match request {
             Some(Ok(request)) => {
                 detector.message_received(from);
-                has_entries.fetch_or(!request.entries.is_empty(), Ordering::Relaxed);
                 Some(request)
             }
             Some(Err(error)) => {
@@ -48,20 +36,10 @@ pub(super) fn append(
     });
     let raft = &components.replica.raft;
     let results = raft.stream_append(until_ended(components, from, requests));
-    let mut reported = None;
-    let responses = results.map(move |result| {
-        let matched = result.as_ref().ok().and_then(|result| result.as_ref().ok().copied());
-        let is_known = matched.is_some() && std::mem::replace(&mut reported, matched) == matched;
-        let response = result
-            .map(wire::append_response)
-            .map_err(|error| Status::unavailable(error.to_string()));
-        if is_known && is_replication.load(Ordering::Relaxed) {
-            Urgency::Later(response)
-        } else {
-            Urgency::Now(response)
-        }
+    let responses = results.map(|result| {
+        result.map(wire::append_response).map_err(|error| Status::unavailable(error.to_string()))
     });
-    Deferred::new(until_ended(components, from, responses)).boxed()
+    until_ended(components, from, responses)
 }
 
 /// Serves the control stream of the member `from`.
@@ -71,13 +49,9 @@ pub(super) fn forward(
     requests: Messages<pb::ForwardRequest>,
 ) -> Messages<pb::ForwardResponse> {
     let (forwarded, announcements) = components.early_commits.clone().announcements(from);
-    let links = components.peers.links.clone();
-    let announcements = announcements.map(move |durable| {
-        if let Some(link) = links.get(from) {
-            *link.announced.lock() = Some(durable);
-        }
+    let announcements = announcements.map(|durable| {
         let durable = Some(wire::log_id(&durable));
-        Urgency::Now(Ok(pb::ForwardResponse { durable, ..pb::ForwardResponse::default() }))
+        Ok(pb::ForwardResponse { durable, ..pb::ForwardResponse::default() })
     });
     let serving = components.clone();
     let responses = requests
@@ -88,17 +62,10 @@ pub(super) fn forward(
             if is_proposal && request.commits_early {
                 forwarded.record();
             }
-            async move {
-                let response = requests::serve(&components, from, request).await;
-                if is_proposal && response.failure() == Failure::None {
-                    Urgency::Later(Ok(response))
-                } else {
-                    Urgency::Now(Ok(response))
-                }
-            }
+            async move { Ok(requests::serve(&components, from, request).await) }
         })
         .buffer_unordered(MAX_CONCURRENT_REQUESTS);
-    Deferred::new(until_ended(components, from, with_extras(responses, announcements))).boxed()
+    until_ended(components, from, with_extras(responses, announcements))
 }
 
 /// Ends a stream when the peer is removed from the cluster, or when this member ends: an
