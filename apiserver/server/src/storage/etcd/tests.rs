@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use self::backend::{Backend, Mode};
 use super::compactor::{self, Round};
+use super::watch::Cursor;
 use super::{Config, Etcd};
 use crate::storage::{
     Batch, Compare, Error, Event, Item, Outcome, Range, Storage, Txn, Watch, keys,
@@ -120,7 +121,7 @@ async fn test_progress_and_leases(storage: &Etcd) {
     let present = storage.barrier().await.expect("a barrier");
     let bounds = ("/registry/q/".into(), "/registry/q0".into());
     let every = Duration::from_millis(20);
-    let mut quiet = super::watch::Cursor::open(storage.0.clone(), bounds, 0, every).await.unwrap();
+    let mut quiet = Cursor::open(storage.0.clone(), bounds, 0, every).await.unwrap();
     let later = write(storage, put("/registry/x/f", "f", 0)).await;
     while quiet.progress() < Some(later) {
         assert!(
@@ -263,21 +264,6 @@ async fn a_three_member_store_implements_storage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_two_servers_compacts_a_three_member_store() {
-    Box::pin(test_compaction(Backend::store().await)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn one_api_server_leads_the_others_on_a_three_member_store() {
-    Box::pin(test_leadership(Backend::store().await)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_watch_on_a_three_member_store_resumes_on_another_endpoint() {
-    Box::pin(test_watch_failover(Backend::store().await)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_outcome_of_a_write_to_a_three_member_store_is_found_after_a_lost_response() {
     Box::pin(test_lost_responses(Backend::store().await)).await;
 }
@@ -313,29 +299,6 @@ async fn invalid_endpoints_are_reported_with_their_flag() {
     assert!(start(odd).await.contains("neither http nor https"));
 }
 
-/// The old etcd is a mock: a member of the store behind a proxy that changes its version.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_old_etcd_is_not_asked_for_progress() {
-    let backend = Backend::store().await;
-    let (present, proxy) = (backend.direct().await, backend.proxy(0).await);
-    proxy.set(Mode::OldVersion);
-    let old = backend.storage(&[proxy.address]).await;
-    let open = async |storage: &Etcd| {
-        let bounds = ("/registry/q/".into(), "/registry/q0".into());
-        let every = Duration::from_millis(5);
-        super::watch::Cursor::open(storage.0.clone(), bounds, 0, every).await.unwrap()
-    };
-    let (mut silent, mut asking) = (open(&old).await, open(&present).await);
-    let (first, ()) = tokio::join!(silent.next(), async {
-        for at in 0..5 {
-            write(&present, put(&format!("/registry/x/{at}"), "", 0)).await;
-            asking.next().await;
-        }
-        write(&present, put("/registry/q/a", "a", 0)).await;
-    });
-    assert!(matches!(&first, Some(Batch::Events { events, .. }) if events.len() == 1), "{first:?}");
-}
-
 mod slow {
     use super::*;
 
@@ -367,5 +330,46 @@ mod slow {
     async fn the_outcome_of_a_write_to_etcd_is_found_after_a_lost_response() {
         requirements::require!(Oracle("etcd"));
         Box::pin(test_lost_responses(Backend::etcd().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_watch_on_a_three_member_store_resumes_on_another_endpoint() {
+        Box::pin(test_watch_failover(Backend::store().await)).await;
+    }
+
+    /// The old etcd is a mock: a member of the store behind a proxy that changes its version.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_old_etcd_is_not_asked_for_progress() {
+        let backend = Backend::store().await;
+        let (present, proxy) = (backend.direct().await, backend.proxy(0).await);
+        proxy.set(Mode::OldVersion);
+        let old = backend.storage(&[proxy.address]).await;
+        let open = async |storage: &Etcd| {
+            let bounds = ("/registry/q/".into(), "/registry/q0".into());
+            let every = Duration::from_millis(5);
+            Cursor::open(storage.0.clone(), bounds, 0, every).await.unwrap()
+        };
+        let (mut silent, mut asking) = (open(&old).await, open(&present).await);
+        let (first, ()) = tokio::join!(silent.next(), async {
+            for at in 0..5 {
+                write(&present, put(&format!("/registry/x/{at}"), "", 0)).await;
+                asking.next().await;
+            }
+            write(&present, put("/registry/q/a", "a", 0)).await;
+        });
+        assert!(
+            matches!(&first, Some(Batch::Events { events, .. }) if events.len() == 1),
+            "{first:?}"
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_api_server_leads_the_others_on_a_three_member_store() {
+        Box::pin(test_leadership(Backend::store().await)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn one_of_two_servers_compacts_a_three_member_store() {
+        Box::pin(test_compaction(Backend::store().await)).await;
     }
 }
