@@ -178,8 +178,8 @@ impl Command {
             Self::Scheduler(args) => Box::pin(scheduler::run(args)).await,
             Self::Proxy(args) => proxy::run(args).await,
             Self::Dns(args) => dns::run(args).await,
-            Self::Completion(args) => completion::run(&args),
-            Self::Man(args) => completion::write_manual(&args),
+            Self::Completion(args) => completion::run(&args, Cli::command()),
+            Self::Man(args) => completion::write_manual(&args, Cli::command()),
         }
     }
 }

@@ -1,7 +1,6 @@
 //! `trireme completion` prints shell completion scripts, `trireme man` writes manual pages. Packages contain both.
 
 use anyhow::{Context, Result};
-use clap::CommandFactory;
 use clap_complete::Shell;
 use std::path::PathBuf;
 
@@ -13,8 +12,7 @@ pub(crate) struct Args {
 }
 
 /// Prints the completion script.
-pub(crate) fn run(args: &Args) -> Result<()> {
-    let mut command = crate::cli::Cli::command();
+pub(crate) fn run(args: &Args, mut command: clap::Command) -> Result<()> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "trireme", &mut script);
     crate::terminal::line(String::from_utf8_lossy(&script).trim_end());
@@ -29,8 +27,8 @@ pub(crate) struct ManArgs {
 }
 
 /// Writes the manual pages.
-pub(crate) fn write_manual(args: &ManArgs) -> Result<()> {
+pub(crate) fn write_manual(args: &ManArgs, command: clap::Command) -> Result<()> {
     std::fs::create_dir_all(&args.output)?;
-    clap_mangen::generate_to(crate::cli::Cli::command(), &args.output)
+    clap_mangen::generate_to(command, &args.output)
         .with_context(|| format!("writing manual pages to {}", args.output.display()))
 }
