@@ -53,7 +53,8 @@ class Mixed(Members):
     """Members with a binary each, and the keys whose writes they have acknowledged."""
 
     def __init__(self, binaries: list[str], directory: str, mode: str) -> None:
-        super().__init__(binaries[0], directory, mode, [f'--snapshot-catchup-entries={KEPT_ENTRIES}'])
+        flags = [f'--snapshot-catchup-entries={KEPT_ENTRIES}', '--log-level=info']
+        super().__init__(binaries[0], directory, mode, flags)
         self.binaries = binaries
         self.keys: list[str] = []
 
