@@ -89,6 +89,11 @@ impl JsonPatch {
             .flatten()
     }
 
+    /// Whether it has a `copy`, with which a short patch can produce megabytes.
+    pub fn has_copies(&self) -> bool {
+        self.0.iter().any(|operation| fields::text(operation, "op") == "copy")
+    }
+
     /// Applies all operations, or returns an error.
     pub fn apply(&self, object: &Value) -> Result<Value, Error> {
         let mut object = object.clone();

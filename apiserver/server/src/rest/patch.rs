@@ -229,7 +229,8 @@ impl Patcher<'_> {
         let ty = self.kind.ty();
         let mut new = match self.patch.as_ref().map_err(Clone::clone)? {
             Patch::Json(patch) => {
-                let new = patch.apply(live).map_err(refused)?;
+                let apply = || patch.apply(live).map_err(refused);
+                let new = if patch.has_copies() { stdx::task::in_place(apply) } else { apply() }?;
                 if !new.is_object() {
                     return Err(refused(patch::Error::Unprocessable));
                 }
