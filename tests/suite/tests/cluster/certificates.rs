@@ -143,6 +143,12 @@ async fn tokens_are_created_listed_and_revoked() -> Result<()> {
     cluster.stop().await
 }
 
+/// Arguments with which the dev cluster has started the node.
+async fn node_arguments(cluster: &Cluster) -> Result<Vec<String>> {
+    let line = std::fs::read_to_string(format!("/proc/{}/cmdline", cluster.pid(NODE).await?))?;
+    Ok(line.split_terminator('\0').skip(1).map(str::to_owned).collect())
+}
+
 mod slow {
     use super::*;
 
@@ -152,9 +158,7 @@ mod slow {
         let flags = vec![LIFETIME.to_owned()];
         let mut cluster = Cluster::isolated(Options { flags, ..Options::default() }).await?;
         let client = cluster.client()?;
-        let pid = cluster.pid(NODE).await?;
-        let args = String::from_utf8(std::fs::read(format!("/proc/{pid}/cmdline"))?)?;
-        let args: Vec<String> = args.split_terminator('\0').skip(1).map(str::to_owned).collect();
+        let args = node_arguments(&cluster).await?;
         cluster.host("kill", NODE).await?;
         client.request(Method::DELETE, &format!("/api/v1/nodes/{NODE}"), None).await?;
 
