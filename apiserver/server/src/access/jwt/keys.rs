@@ -8,8 +8,8 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
-use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{DecodingKey, Header};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,8 +75,19 @@ impl Keys {
         })
     }
 
-    /// Returns the first result of `check` among the keys that may have signed a token with this key id.
+    /// Returns the first result of `check` among the keys that may have signed a token with this header.
     pub async fn verify<T>(
+        &self,
+        header: &Header,
+        check: impl Fn(&DecodingKey) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let check =
+            |key: &DecodingKey| (key.family() == header.alg.family()).then(|| check(key))?;
+        self.verify_by_id(header.kid.as_deref(), check).await
+    }
+
+    /// Like [`Self::verify`], also for algorithms that [`Header`] lacks. `check` gets keys of all kinds.
+    pub(super) async fn verify_by_id<T>(
         &self,
         id: Option<&str>,
         check: impl Fn(&DecodingKey) -> Option<T>,
@@ -177,7 +188,7 @@ fn candidates(keys: &[Jwk], id: Option<&str>) -> Vec<DecodingKey> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jsonwebtoken::{Algorithm, EncodingKey, Header, Validation};
+    use jsonwebtoken::{Algorithm, EncodingKey, Validation};
     use parking_lot::Mutex;
     use serde_json::json;
 
@@ -231,7 +242,7 @@ mod tests {
             let check = |key: &DecodingKey| {
                 jsonwebtoken::decode::<Value>(token, key, &Validation::new(header.alg)).ok()
             };
-            keys.verify(header.kid.as_deref(), check).await.unwrap().is_some()
+            keys.verify(&header, check).await.unwrap().is_some()
         };
         let old = rotate();
         assert!(accepts(&old).await);

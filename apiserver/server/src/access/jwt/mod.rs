@@ -164,7 +164,7 @@ impl Issuer {
                 "oidc: id token signed with unsupported algorithm, expected {wanted:?} got {name:?}"
             ));
         }
-        let verified = self.keys.verify(id, |key| signed_claims(token, name, key));
+        let verified = self.keys.verify_by_id(id, |key| signed_claims(token, name, key));
         let claims = verified.await?.ok_or("failed to verify signature")?;
         self.check_audience(&claims)?;
         check_times(&claims, jiff::Timestamp::now().as_second())?;
