@@ -111,13 +111,15 @@ def snapshot(cluster: Mixed) -> None:
         return Path(cluster.file('m2.log')).read_text().count('receiving snapshot')
     before = received()
 
-    # The leader compacts its log in the background, so one absence may be too short.
-    def falls_behind() -> bool:
+    # The leader keeps entries while it still tries to send them, so each absence is twice as long as the last.
+    for attempt in range(9):
         cluster.kill(1)
-        cluster.exchange(0, 2)
+        for _ in range(2**attempt):
+            cluster.exchange(0, 2)
         cluster.rejoin(1)
-        return received() > before
-    until('the second member gets a snapshot', falls_behind)
+        if received() > before:
+            return
+    raise AssertionError('the second member got no snapshot')
 
 
 def failover(cluster: Mixed) -> None:
