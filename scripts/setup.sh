@@ -20,6 +20,8 @@ is_root() { [ "$(id -u)" = 0 ]; }
 is_for() { [[ " $* " == *" $purpose "* ]]; }
 download() { curl --proto '=https' --tlsv1.2 --connect-timeout 20 -fsSL -o "$2" "$1"; }
 
+has_library() { grep -qF "$1" <<<"$(ldconfig -p 2>/dev/null)"; }
+
 has_libclang() {
   [ -n "${LIBCLANG_PATH:-}" ] || grep -qE 'libclang(-[0-9]+)?\.so' <<<"$(ldconfig -p 2>/dev/null)" || has llvm-config
 }
@@ -55,6 +57,11 @@ find_missing() {
     has zstd || optional+=(zstd)
     has ps || optional+=(procps)
     [ -d /usr/share/zoneinfo ] || optional+=(tzdata)
+  fi
+  if is_for test && is_root; then
+    # For the unpacked crun and dockerd.
+    has_library libyajl.so.2 || optional+=(libyajl2)
+    has_library libdevmapper.so.1.02.1 || optional+=(libdevmapper1.02.1)
   fi
 }
 
@@ -98,14 +105,25 @@ install_rust() {
 # Renames, so that an interrupted run leaves no partial program.
 add_tool() { install "$1" "$tools/partial" && mv "$tools/partial" "$tools/bin/${1##*/}"; }
 
-# unpack PACKAGE PROGRAM: takes one program from a Debian package, whose installation might start a daemon.
+# unpack PACKAGE PATH...: takes programs from a Debian package, whose installation might start a daemon.
 unpack() (
   has apt-get && cd "$work" || exit
-  echo "==> unpacking $2 from Debian's package"
+  echo "==> unpacking Debian's package $1"
   local get=(apt-get -qq -o APT::Sandbox::User=root download "$1")
   "${get[@]}" 2>/dev/null || { apt_as_root update; "${get[@]}"; } || exit
-  dpkg-deb -x "$1"_*.deb "$1" && add_tool "$1/usr/bin/$2"
+  dpkg-deb -x "$1"_*.deb "$1" || exit
+  for program in "${@:2}"; do add_tool "$1/usr/$program" || exit; done
 )
+
+# provide PACKAGE PATH...: unpacks the programs if one of them is missing.
+provide() {
+  local program
+  for program in "${@:2}"; do
+    has "${program##*/}" && continue
+    unpack "$@" || echo "note: going on without $1" >&2
+    return
+  done
+}
 
 install_kubectl() {
   local arch url
@@ -145,7 +163,15 @@ if is_for dev test; then
   has kubectl || install_kubectl || echo "note: going on without kubectl" >&2
 fi
 if is_for test; then
-  has docker-registry || unpack docker-registry docker-registry || echo "note: going on without docker-registry" >&2
+  provide docker-registry bin/docker-registry
+  provide appc-spec bin/actool
   cmp -s scripts/linters.txt "$tools/linters/linters.txt" || install_linters || echo "note: the linters were not installed" >&2
+fi
+if is_for test && is_root; then
+  provide crun bin/crun
+  provide runsc bin/runsc
+  provide containerd bin/containerd bin/containerd-shim-runc-v2 bin/ctr
+  provide docker.io sbin/dockerd sbin/docker-proxy bin/docker
+  has docker-init || { unpack tini bin/tini-static && ln -sf tini-static "$tools/bin/docker-init"; } || echo "note: going on without tini" >&2
 fi
 claim_target_directory
