@@ -27,6 +27,7 @@ pub mod simulated;
 pub mod stats;
 #[cfg(test)]
 mod testing;
+mod traits;
 pub mod types;
 
 pub use disk_usage::DiskUsage;
@@ -35,17 +36,16 @@ pub use image::{Pull, SharedBlob};
 pub use oci::{cleanup, containers_of_image};
 pub use session::{Duplex, Session, Size};
 pub use stats::{NodeStats, Stats};
+pub use traits::{Containers, Features, Handler, Images, Runtime};
 pub use types::{
-    AppArmor, Container, ContainerConfig, ContainerState, Device, Event, Exec, Exit, Image, Mount,
-    NODE_PODS_ACCESSIBLE, NamespaceMode, Resources, RunAs, Sandbox, SandboxConfig, Seccomp,
-    SecurityContext, Version,
+    AppArmor, Container, ContainerConfig, ContainerState, Device, Event, Exec, Exit, IdRange,
+    Image, ImageMount, Mount, NODE_PODS_ACCESSIBLE, NamespaceMode, Resources, RunAs, Sandbox,
+    SandboxConfig, Seccomp, SecurityContext, Version,
 };
 
-use async_trait::async_trait;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::broadcast;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -64,6 +64,10 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// Binary of the OCI runtime, by name or path.
     pub runtime: PathBuf,
+    /// Programs of RuntimeClass handlers with their arguments, besides those found on the PATH.
+    pub handlers: BTreeMap<String, Vec<String>>,
+    /// Socket of the engine; `None` for the driver's default.
+    pub endpoint: Option<PathBuf>,
     /// Command line of the shim; the container's directory is appended.
     pub shim: Vec<String>,
     /// Parent cgroup of all pods, for example `/trireme/node-1`.
@@ -83,6 +87,8 @@ impl Config {
             data_dir: dir.join("runtime"),
             state_dir: PathBuf::from("/run/trireme").join(node),
             runtime: "runc".into(),
+            handlers: BTreeMap::new(),
+            endpoint: None,
             shim: vec![program.to_string_lossy().into_owned(), "shim".into()],
             cgroup_parent: format!("/trireme/{node}"),
             log_max_bytes: 10 << 20,
@@ -121,77 +127,4 @@ pub fn open(driver: &str, config: Config) -> Result<Arc<dyn Runtime>> {
             Err(Error::Invalid(format!("no runtime {driver:?}; there are {}", names.join(", "))))
         }
     }
-}
-
-/// Runs pod sandboxes and containers, and stores their images. The methods follow those of the CRI.
-///
-/// All calls are idempotent: stopping what is stopped and removing what is gone succeed.
-#[async_trait]
-pub trait Runtime: Send + Sync + 'static {
-    /// Name and version of the underlying runtime.
-    async fn version(&self) -> Result<Version>;
-
-    /// Creates the namespaces and the cgroup that the containers of a pod share.
-    async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox>;
-    /// Kills the containers of a sandbox and releases its namespaces.
-    async fn stop_pod_sandbox(&self, id: &str) -> Result<()>;
-    /// Stops a sandbox and deletes it with all its containers.
-    async fn remove_pod_sandbox(&self, id: &str) -> Result<()>;
-    /// Changes the resource limits of a pod's cgroup.
-    async fn update_pod_sandbox(&self, id: &str, resources: &Resources) -> Result<()>;
-    /// Lists all sandboxes, also those of earlier runs.
-    async fn list_pod_sandboxes(&self) -> Result<Vec<Sandbox>>;
-
-    /// Creates a container without starting it. Returns its id.
-    async fn create_container(&self, sandbox: &str, config: ContainerConfig) -> Result<String>;
-    async fn start_container(&self, id: &str) -> Result<()>;
-    /// Sends `signal` (default: the container's stop signal, else SIGTERM), and SIGKILL when the
-    /// grace period is over. Returns after the container has exited.
-    async fn stop_container(&self, id: &str, signal: Option<&str>, grace: Duration) -> Result<()>;
-    /// Deletes a stopped container with its files, except its log.
-    async fn remove_container(&self, id: &str) -> Result<()>;
-    /// Lists all containers, also those of earlier runs.
-    async fn list_containers(&self) -> Result<Vec<Container>>;
-    async fn inspect_container(&self, id: &str) -> Result<Container>;
-    /// Changes the resource limits of a running container.
-    async fn update_container(&self, id: &str, resources: &Resources) -> Result<()>;
-    /// Resource usage of a container.
-    async fn container_stats(&self, id: &str) -> Result<Stats>;
-    /// Resource usage of the node and everything that runs on it.
-    async fn stats(&self) -> Result<NodeStats>;
-    /// Disk usage of a container's writable layer. Visits every file.
-    async fn writable_layer_usage(&self, id: &str) -> Result<DiskUsage>;
-    /// Disk usage of all images. Visits every file.
-    async fn image_usage(&self) -> Result<DiskUsage>;
-    /// Sets the current term of the node's lease. Containers that are bound to the lease end with
-    /// it, even if the agent has died.
-    async fn set_lease(&self, term: lease::Term) -> Result<()>;
-    /// The term set last, possibly by an earlier process.
-    fn lease(&self) -> Option<lease::Term>;
-    /// Subscribes to container events.
-    fn events(&self) -> broadcast::Receiver<Event>;
-
-    /// Runs an additional process in a running container.
-    async fn exec(&self, id: &str, exec: Exec) -> Result<Session>;
-    /// Attaches to the streams of a running container's main process.
-    async fn attach(&self, id: &str, exec: Exec) -> Result<Session>;
-    /// Connects to a port in the sandbox's network namespace.
-    async fn port_forward(&self, sandbox: &str, port: u16) -> Result<Box<dyn Duplex>>;
-
-    /// Imports all images of an archive (OCI layout or docker-archive, plain or compressed).
-    async fn import_image(&self, archive: &std::path::Path) -> Result<Vec<Image>>;
-    /// Pulls an image. The registry is asked even if the image is present.
-    async fn pull(&self, pull: Pull) -> Result<Image>;
-    async fn list_images(&self) -> Result<Vec<Image>>;
-    /// Finds a local image by reference or id.
-    async fn resolve_image(&self, reference: &str) -> Result<Option<Image>>;
-    /// Opens a blob for another node. Only images that were pulled from this repository are shared.
-    async fn shared_blob(&self, repository: &str, digest: &str) -> Result<Option<SharedBlob>>;
-    /// Removes one name of an image, and the image with its last name unless a container uses it.
-    async fn remove_image(&self, reference: &str) -> Result<()>;
-    /// Protects an image from garbage collection.
-    async fn pin_image(&self, reference: &str) -> Result<()>;
-    /// Deletes layers and blobs older than `age` that belong to no image: leftovers of interrupted
-    /// pulls.
-    async fn remove_orphans(&self, age: Duration) -> Result<()>;
 }

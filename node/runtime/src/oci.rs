@@ -8,6 +8,7 @@ mod cleanup;
 pub(crate) mod cli;
 mod create;
 mod exec;
+mod images;
 mod monitor;
 mod pause;
 mod sandbox;
@@ -24,9 +25,9 @@ pub(crate) use create::CREATE_FAILED_EXIT_CODE;
 use crate::error::Doing;
 use crate::shim::{EXIT_FILE, PROCESS_FILE, ProcessRecord, client, protocol::Request};
 use crate::{
-    Config, Container, ContainerConfig, ContainerState, DiskUsage, Duplex, Error, Event, Exec,
-    Exit, Image, NodeStats, Pull, Resources, Result, Runtime, Sandbox, SandboxConfig, Session,
-    SharedBlob, Stats, Version, cgroup, disk_usage, image, lease, signal,
+    Config, Container, ContainerConfig, ContainerState, Containers, DiskUsage, Duplex, Error,
+    Event, Exec, Exit, Features, Image, NodeStats, Resources, Result, Runtime, Sandbox,
+    SandboxConfig, Session, Stats, Version, cgroup, disk_usage, image, lease, signal,
 };
 use async_trait::async_trait;
 use cli::Cli;
@@ -236,6 +237,21 @@ impl Runtime for Oci {
         Ok(Version { name, version: version.unwrap_or("unknown").to_owned() })
     }
 
+    fn features(&self) -> Features {
+        Features { self_fencing: true, ..Features::default() }
+    }
+
+    async fn set_lease(&self, term: lease::Term) -> Result<()> {
+        lease::write(&self.0.lease_file(), term)
+    }
+
+    fn lease(&self) -> Option<lease::Term> {
+        lease::read(&self.0.lease_file())
+    }
+}
+
+#[async_trait]
+impl Containers for Oci {
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox> {
         self.0.create_sandbox(config).await
     }
@@ -391,19 +407,6 @@ impl Runtime for Oci {
         blocking("the measurement", move || Ok(disk_usage::measure(&layer))).await
     }
 
-    async fn image_usage(&self) -> Result<DiskUsage> {
-        let images = self.0.config.images();
-        blocking("the measurement", move || Ok(disk_usage::measure(&images))).await
-    }
-
-    async fn set_lease(&self, term: lease::Term) -> Result<()> {
-        lease::write(&self.0.lease_file(), term)
-    }
-
-    fn lease(&self) -> Option<lease::Term> {
-        lease::read(&self.0.lease_file())
-    }
-
     fn events(&self) -> broadcast::Receiver<Event> {
         self.0.events.subscribe()
     }
@@ -418,48 +421,6 @@ impl Runtime for Oci {
 
     async fn port_forward(&self, sandbox: &str, port: u16) -> Result<Box<dyn Duplex>> {
         self.0.port_forward(sandbox, port).await
-    }
-
-    async fn import_image(&self, archive: &Path) -> Result<Vec<Image>> {
-        let (images, archive) = (self.0.images.clone(), archive.to_owned());
-        blocking("the import", move || images.import(&archive)).await
-    }
-
-    async fn pull(&self, pull: Pull) -> Result<Image> {
-        self.0.images.pull(pull).await
-    }
-
-    async fn list_images(&self) -> Result<Vec<Image>> {
-        Ok(self.0.images.list())
-    }
-
-    async fn resolve_image(&self, reference: &str) -> Result<Option<Image>> {
-        image::reference::normalize(reference)?;
-        Ok(self.0.images.resolve_complete(reference).map(|record| record.image))
-    }
-
-    async fn shared_blob(&self, repository: &str, digest: &str) -> Result<Option<SharedBlob>> {
-        Ok(self.0.images.shared_blob(repository, digest))
-    }
-
-    async fn remove_image(&self, reference: &str) -> Result<()> {
-        let _no_creation = self.0.image_removal.write().await;
-        if let Some(image) = self.0.images.deleted_with(reference)
-            && self.0.containers.lock().values().any(|one| image.is(&one.container.image_id))
-        {
-            return Err(Error::Invalid(format!("image {reference:?} is in use by a container")));
-        }
-        let (images, name) = (self.0.images.clone(), reference.to_owned());
-        blocking("the removal", move || images.remove(&name)).await
-    }
-
-    async fn pin_image(&self, reference: &str) -> Result<()> {
-        self.0.images.pin(reference)
-    }
-
-    async fn remove_orphans(&self, age: Duration) -> Result<()> {
-        let images = self.0.images.clone();
-        blocking("the removal", move || images.remove_orphans(age)).await
     }
 }
 

@@ -15,9 +15,9 @@ mod tests;
 
 use crate::shim::now_nanos;
 use crate::{
-    Config, Container, ContainerConfig, ContainerState, DiskUsage, Duplex, Error, Event, Exec,
-    Exit, Image, NodeStats, Pull, Resources, Result, Runtime, Sandbox, SandboxConfig, Session,
-    SharedBlob, Stats, Version, image, lease, log,
+    Config, Container, ContainerConfig, ContainerState, Containers, DiskUsage, Duplex, Error,
+    Event, Exec, Exit, Features, Image, Images, NodeStats, Pull, Resources, Result, Runtime,
+    Sandbox, SandboxConfig, Session, Stats, Version, image, lease, log,
 };
 use async_trait::async_trait;
 use behaviour::Behaviour;
@@ -165,6 +165,15 @@ fn echo(exec: &Exec, text: String, code: i32) -> Session {
     }
 }
 
+/// Callers of 0.1.0 import only [`Runtime`] for the methods of all three traits.
+impl std::ops::Deref for Simulated {
+    type Target = dyn Runtime;
+
+    fn deref(&self) -> &Self::Target {
+        self
+    }
+}
+
 #[async_trait]
 impl Runtime for Simulated {
     async fn version(&self) -> Result<Version> {
@@ -172,6 +181,35 @@ impl Runtime for Simulated {
     }
 
     /// Accepts every runtime handler, except names that contain `missing`.
+    fn features(&self) -> Features {
+        Features { self_fencing: true, ..Features::default() }
+    }
+
+    async fn set_lease(&self, term: lease::Term) -> Result<()> {
+        let driver = self.clone();
+        let expiry = stdx::task::spawn("lease", async move {
+            tokio::time::sleep(lease::until(term.expires)).await;
+            driver.kill_expired();
+        });
+        let old = {
+            let mut state = self.0.state.lock();
+            state.lease = Some(term);
+            state.expiry.replace(expiry.abort_handle())
+        };
+        if let Some(old) = old {
+            old.abort();
+        }
+        self.kill_expired();
+        Ok(())
+    }
+
+    fn lease(&self) -> Option<lease::Term> {
+        self.0.state.lock().lease
+    }
+}
+
+#[async_trait]
+impl Containers for Simulated {
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox> {
         if config.handler.contains("missing") {
             return Err(Error::no_handler(&config.handler));
@@ -180,7 +218,14 @@ impl Runtime for Simulated {
         state.next += 1;
         let id = format!("{:016x}", state.next);
         let created_at = now_nanos();
-        let sandbox = Sandbox { id: id.clone(), config, netns: None, ready: true, created_at };
+        let sandbox = Sandbox {
+            id: id.clone(),
+            config,
+            netns: None,
+            ips: Vec::new(),
+            ready: true,
+            created_at,
+        };
         state.sandboxes.insert(id, sandbox.clone());
         Ok(sandbox)
     }
@@ -332,32 +377,6 @@ impl Runtime for Simulated {
         self.container(id).map(|_| DiskUsage::default())
     }
 
-    async fn image_usage(&self) -> Result<DiskUsage> {
-        Ok(DiskUsage::default())
-    }
-
-    async fn set_lease(&self, term: lease::Term) -> Result<()> {
-        let driver = self.clone();
-        let expiry = stdx::task::spawn("lease", async move {
-            tokio::time::sleep(lease::until(term.expires)).await;
-            driver.kill_expired();
-        });
-        let old = {
-            let mut state = self.0.state.lock();
-            state.lease = Some(term);
-            state.expiry.replace(expiry.abort_handle())
-        };
-        if let Some(old) = old {
-            old.abort();
-        }
-        self.kill_expired();
-        Ok(())
-    }
-
-    fn lease(&self) -> Option<lease::Term> {
-        self.0.state.lock().lease
-    }
-
     fn events(&self) -> broadcast::Receiver<Event> {
         self.0.events.subscribe()
     }
@@ -389,6 +408,13 @@ impl Runtime for Simulated {
     async fn port_forward(&self, _sandbox: &str, port: u16) -> Result<Box<dyn Duplex>> {
         Err(Error::Unsupported(format!("port {port}: simulated pods do not listen on ports")))
     }
+}
+
+#[async_trait]
+impl Images for Simulated {
+    async fn image_usage(&self) -> Result<DiskUsage> {
+        Ok(DiskUsage::default())
+    }
 
     async fn import_image(&self, archive: &Path) -> Result<Vec<Image>> {
         let name = archive.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
@@ -418,10 +444,6 @@ impl Runtime for Simulated {
         found.ok_or_else(|| Error::NotFound(format!("image {:?}", pull.image)))
     }
 
-    async fn shared_blob(&self, _repository: &str, _digest: &str) -> Result<Option<SharedBlob>> {
-        Ok(None)
-    }
-
     async fn remove_image(&self, reference: &str) -> Result<()> {
         let tag = image::reference::normalize(reference)?;
         self.0.state.lock().images.retain(|image| !image.tags.contains(&tag));
@@ -429,10 +451,6 @@ impl Runtime for Simulated {
     }
 
     async fn pin_image(&self, _reference: &str) -> Result<()> {
-        Ok(())
-    }
-
-    async fn remove_orphans(&self, _age: Duration) -> Result<()> {
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use crate::lease;
 use crate::session::Size;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// Name and version of a runtime.
@@ -24,6 +25,13 @@ pub enum NamespaceMode {
     Pod,
     /// The node's own.
     Node,
+}
+
+/// A range of user and group ids of the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdRange {
+    pub first: u32,
+    pub length: u32,
 }
 
 /// Settings of a pod sandbox.
@@ -53,6 +61,15 @@ pub struct SandboxConfig {
     pub sysctls: BTreeMap<String, String>,
     /// The pod's cgroup below the node's, for example `burstable/pod<uid>`.
     pub cgroup: String,
+    /// The node's ids that are the pod's users and groups from 0 on (`hostUsers: false`).
+    #[serde(default)]
+    pub user_namespace: Option<IdRange>,
+    /// Whether a container of the pod is privileged.
+    #[serde(default)]
+    pub privileged: bool,
+    /// Directory that contains the logs of the pod's containers.
+    #[serde(default)]
+    pub log_dir: PathBuf,
     /// Resource limits of the whole pod.
     pub resources: Resources,
     /// Metadata of the caller, returned by the lists.
@@ -65,6 +82,9 @@ pub struct Sandbox {
     pub config: SandboxConfig,
     /// Path of the network namespace; `None` for the node's own, or if the runtime has none.
     pub netns: Option<PathBuf>,
+    /// Addresses of the pod, if the driver owns the network.
+    #[serde(default)]
+    pub ips: Vec<IpAddr>,
     /// Whether its namespaces exist. A reboot deletes them.
     pub ready: bool,
     /// Creation time in nanoseconds since 1970.
@@ -82,6 +102,18 @@ pub struct Mount {
     pub propagation: String,
     /// Further mount options, such as `size=64m`.
     pub options: Vec<String>,
+    /// Files of a local image, in place of `source`.
+    #[serde(default)]
+    pub image: Option<ImageMount>,
+}
+
+/// The source of an image volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageMount {
+    /// Id of the image.
+    pub id: String,
+    /// Directory in the image; empty for all of it.
+    pub sub_path: String,
 }
 
 impl Mount {
@@ -115,6 +147,9 @@ pub struct Resources {
     pub oom_score_adj: Option<i32>,
     /// CPUs that may be used, as a list such as `0-3,8`.
     pub cpuset: String,
+    /// Limits in bytes by page size, which is written as in the names of cgroup files: `2MB`.
+    #[serde(default)]
+    pub huge_pages: BTreeMap<String, u64>,
 }
 
 /// User and groups of a container's process.
@@ -201,6 +236,15 @@ pub struct ContainerConfig {
     pub env: Vec<(String, String)>,
     pub mounts: Vec<Mount>,
     pub devices: Vec<Device>,
+    /// Devices of the Container Device Interface: `vendor/class=name`.
+    #[serde(default)]
+    pub cdi_devices: Vec<String>,
+    /// Annotations for the OCI runtime, from device plugins.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
+    /// Id of the container whose process namespace this one joins (`targetContainerName`).
+    #[serde(default)]
+    pub pid_target: Option<String>,
     pub resources: Resources,
     pub security: SecurityContext,
     /// Whether the process gets a terminal.

@@ -65,7 +65,6 @@ impl ContainerConfigBuilder<'_> {
             name: container.name.clone(),
             attempt: self.attempt,
             image: container.image.clone().unwrap_or_default(),
-            image_id: None,
             command: expand_all(container.command.as_ref()),
             args: expand_all(container.args.as_ref()),
             working_dir: container.working_dir.clone().unwrap_or_default(),
@@ -78,9 +77,9 @@ impl ContainerConfigBuilder<'_> {
             stdin_once: container.stdin_once.unwrap_or(false),
             log_path: Some(log_path(self.config, &id, &container.name, self.attempt)),
             stop_signal: stop_signal(container),
-            lease: None,
             labels,
             env: self.env,
+            ..ContainerConfig::default()
         })
     }
 
@@ -161,6 +160,7 @@ impl ContainerConfigBuilder<'_> {
             read_only: mount.read_only.unwrap_or(false) || read_only,
             propagation: mount.mount_propagation.clone().unwrap_or_default(),
             options,
+            image: None,
         })
     }
 

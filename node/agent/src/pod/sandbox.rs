@@ -69,9 +69,17 @@ fn config(ctx: &Ctx, id: &PodId, pod: &Pod) -> SandboxConfig {
         sysctls: sysctls.map(|one| (one.name.clone(), one.value.clone())).collect(),
         cgroup: qos::cgroup(pod),
         resources: qos::pod_resources(pod),
+        privileged: has_privileged_container(pod),
+        log_dir: ctx.config.pod_logs(&id.namespace, &id.name, &id.uid),
         labels: pod_labels(pod, id),
         ..SandboxConfig::default()
     }
+}
+
+fn has_privileged_container(pod: &Pod) -> bool {
+    let Some(spec) = &pod.spec else { return false };
+    let all = spec.init_containers.iter().flatten().chain(&spec.containers);
+    all.filter_map(|one| one.security_context.as_ref()).any(|one| one.privileged == Some(true))
 }
 
 async fn write_dns_files(ctx: &Ctx, id: &PodId, pod: &Pod, ips: &[IpAddr]) -> Result<()> {

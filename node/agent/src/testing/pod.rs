@@ -36,7 +36,14 @@ impl PodFixture {
     /// Adds a sandbox `s` that is ready, and an address.
     pub(crate) fn with_sandbox(mut self) -> Self {
         let config = SandboxConfig { uid: "u".into(), ..SandboxConfig::default() };
-        let sandbox = Sandbox { id: "s".into(), config, netns: None, ready: true, created_at: 1 };
+        let sandbox = Sandbox {
+            id: "s".into(),
+            config,
+            netns: None,
+            ips: Vec::new(),
+            ready: true,
+            created_at: 1,
+        };
         self.runtime_pod.sandbox = Some(sandbox);
         self.state.ips = vec!["10.244.1.2".parse().unwrap()];
         self

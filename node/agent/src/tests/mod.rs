@@ -82,7 +82,7 @@ impl Node {
         condition: impl Fn(&[runtime::Container]) -> bool,
     ) -> Vec<runtime::Container> {
         let running = || async {
-            let mut all = runtime::Runtime::list_containers(&self.runtime).await.unwrap();
+            let mut all = runtime::Containers::list_containers(&self.runtime).await.unwrap();
             all.retain(crate::pod::runtime_pod::is_running);
             all
         };

@@ -1,7 +1,7 @@
 //! Registration, heartbeat and restarts of the agent.
 
 use super::*;
-use runtime::{ContainerState, Runtime};
+use runtime::{ContainerState, Containers};
 
 fn ready_node(api: &Api) -> Option<Value> {
     api.get("nodes", "", "n1").filter(|node| is_true(&node["status"], "Ready"))

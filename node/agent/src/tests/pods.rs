@@ -1,7 +1,7 @@
 //! Lifecycle of Pods, from their creation to their deletion.
 
 use super::*;
-use runtime::Runtime;
+use runtime::Containers;
 
 fn waiting(status: &Value) -> &Value {
     &status["containerStatuses"][0]["state"]["waiting"]

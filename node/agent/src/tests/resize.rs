@@ -1,7 +1,7 @@
 //! In-place resize of running Pods.
 
 use super::*;
-use runtime::Runtime;
+use runtime::Containers;
 
 fn spec(cpu: &str, memory: &str) -> Value {
     let list = json!({"cpu": cpu, "memory": memory});

@@ -1,7 +1,7 @@
 //! Local ephemeral storage and volumes, with files on disk.
 
 use super::*;
-use runtime::Runtime;
+use runtime::Containers;
 use std::path::PathBuf;
 
 /// Starts a Pod, writes 1 MiB to a file of it, and waits until the Pod is evicted and its resources

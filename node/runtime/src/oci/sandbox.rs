@@ -59,7 +59,8 @@ impl Inner {
             (NamespaceMode::Pod, Some(netns)) => Some(netns.clone()),
             (NamespaceMode::Pod, None) => Some(dir.join("net")),
         };
-        let sandbox = Sandbox { id, config, netns, ready: true, created_at: now_nanos() };
+        let sandbox =
+            Sandbox { id, config, netns, ips: Vec::new(), ready: true, created_at: now_nanos() };
         self.record_sandbox(&sandbox)?;
         self.sandboxes.lock().insert(sandbox.id.clone(), sandbox.clone());
         Ok(sandbox)
