@@ -59,6 +59,12 @@ pub enum Error {
         id: String,
         reason: String,
     },
+    /// The engine does not respond. Its containers may be running.
+    #[error("container runtime is down: no response on unix://{}: {reason}", socket.display())]
+    Unavailable { socket: std::path::PathBuf, reason: String },
+    /// The engine has rejected a call with this message.
+    #[error("{0}")]
+    Engine(String),
     /// An operation timed out.
     #[error("{0} took too long")]
     Timeout(&'static str),

@@ -11,7 +11,9 @@
 
 pub mod apparmor;
 pub mod cgroup;
+pub mod cri;
 pub mod disk_usage;
+pub mod engine;
 pub mod error;
 pub mod image;
 mod interfaces;
@@ -24,6 +26,7 @@ pub mod session;
 pub mod shim;
 mod signal;
 pub mod simulated;
+pub mod spdy;
 pub mod stats;
 #[cfg(test)]
 mod testing;

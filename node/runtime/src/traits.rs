@@ -43,6 +43,8 @@ pub trait Runtime: Containers + Images {
     async fn check_ready(&self) -> Result<()> {
         Ok(())
     }
+    /// Sets the CNI configuration of the Pod network, for a driver with [`Features::owns_network`].
+    fn set_network(&self, _plugin: serde_json::Value) {}
     /// Sets the current term of the node's lease. Needs [`Features::self_fencing`].
     async fn set_lease(&self, _term: lease::Term) -> Result<()> {
         Err(Error::Unsupported("this runtime has no self-fencing".into()))

@@ -361,6 +361,9 @@ pub struct Exec {
     pub tty: bool,
     /// Initial size of the terminal.
     pub size: Option<Size>,
+    /// Time after which the caller drops the session of a probe or hook. The CRI kills a process only if it is told
+    /// beforehand.
+    pub timeout: Option<std::time::Duration>,
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
 }

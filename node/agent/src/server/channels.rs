@@ -52,8 +52,7 @@ pub(super) fn parse_query(query: &[(String, String)]) -> Exec {
         // A terminal has one output.
         stderr: flag("error") && !flag("tty"),
         tty: flag("tty"),
-        size: None,
-        env: Vec::new(),
+        ..Exec::default()
     }
 }
 

@@ -4,10 +4,6 @@
 //! Supported is what the clients' library (spdystream) uses: streams opened by the client, data,
 //! half-close, reset and ping. Like that library, this has no flow control.
 
-mod dictionary;
-pub(super) mod frame;
-pub(super) mod headers;
-
 use bytes::{Bytes, BytesMut};
 use std::collections::HashMap;
 use std::io;
@@ -15,8 +11,8 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf};
 use tokio::sync::{Mutex, mpsc};
 
-use self::frame::Frame;
-use self::headers::Headers;
+use runtime::spdy::frame::{self, Frame};
+use runtime::spdy::headers::{self, Headers};
 
 const WRITE_QUEUE_LENGTH: usize = 64;
 /// Data frames that a stream can queue before the whole connection waits for its reader.

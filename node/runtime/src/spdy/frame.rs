@@ -10,7 +10,7 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Flag `FLAG_FIN`: the last frame of its sender on the stream.
-pub(crate) const FIN: u8 = 1;
+pub const FIN: u8 = 1;
 const VERSION: u16 = 3;
 const MAX_FRAME_BYTES: usize = 1 << 20;
 const HEADER_BYTES: usize = 8;
@@ -24,7 +24,7 @@ const GOAWAY: u16 = 7;
 
 /// A frame, with compressed header blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Frame {
+pub enum Frame {
     /// `SYN_STREAM`.
     Open {
         stream: u32,
@@ -53,7 +53,7 @@ pub(crate) enum Frame {
 }
 
 /// Reads a frame; `None` at the end of the connection.
-pub(crate) async fn read<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option<Frame>> {
+pub async fn read<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option<Frame>> {
     let mut head = [0; HEADER_BYTES];
     match from.read_exact(&mut head).await {
         Ok(_) => {}
@@ -103,7 +103,7 @@ fn control(kind: u16, flags: u8, mut body: Bytes) -> io::Result<Frame> {
 }
 
 /// Appends a frame to a buffer.
-pub(crate) fn write(frame: &Frame, out: &mut BytesMut) {
+pub fn write(frame: &Frame, out: &mut BytesMut) {
     let mut body = BytesMut::new();
     let (kind, fin) = match frame {
         Frame::Data { stream, fin, bytes } => {

@@ -11,7 +11,7 @@ use std::io;
 use super::dictionary;
 
 /// Names and values of a block. Several values of one name are joined by NUL.
-pub(crate) type Headers = Vec<(String, String)>;
+pub type Headers = Vec<(String, String)>;
 
 /// Maximum size of a decompressed block.
 const MAX_BLOCK_BYTES: usize = 64 << 10;
@@ -21,18 +21,24 @@ const DICTIONARY_ID_BYTES: usize = 4;
 const HAS_DICTIONARY: u8 = 0x20;
 
 /// Decodes the blocks of one direction.
-pub(crate) struct Reader {
+pub struct Reader {
     inflate: Decompress,
     /// Whether the zlib header, which is in the first block, has been read.
     has_read_header: bool,
 }
 
+impl Default for Reader {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Reader {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { inflate: Decompress::new(false), has_read_header: false }
     }
 
-    pub(crate) fn read(&mut self, block: &[u8]) -> io::Result<Headers> {
+    pub fn read(&mut self, block: &[u8]) -> io::Result<Headers> {
         let mut block = block;
         if !self.has_read_header {
             self.has_read_header = true;
@@ -83,16 +89,22 @@ impl Reader {
 }
 
 /// Encodes the blocks of one direction.
-pub(crate) struct Writer {
+pub struct Writer {
     deflate: Compress,
 }
 
+impl Default for Writer {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Writer {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { deflate: Compress::new(Compression::fast(), true) }
     }
 
-    pub(crate) fn write(&mut self, headers: &Headers) -> io::Result<Vec<u8>> {
+    pub fn write(&mut self, headers: &Headers) -> io::Result<Vec<u8>> {
         let plain = render(headers);
         let mut out = Vec::with_capacity(plain.len() + 64);
         let mut input = &plain[..];
