@@ -9,6 +9,8 @@ pub(crate) const POD_GRACE: &str = "io.kubernetes.pod.terminationGracePeriod";
 pub(crate) const CONTAINER_NAME: &str = "io.kubernetes.container.name";
 /// Image as the Pod's spec names it; the container is replaced when the spec names another one.
 pub(crate) const CONTAINER_IMAGE: &str = "trireme.dev/image";
+/// Number of times that all containers of the Pod had restarted before this one was created.
+pub(crate) const ROUND: &str = "trireme.dev/round";
 /// Path on the node of the container's termination message.
 pub(crate) const MESSAGE_FILE: &str = "trireme.dev/termination-message";
 /// `terminationMessagePolicy` of the container.

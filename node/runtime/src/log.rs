@@ -8,7 +8,7 @@ mod reader;
 #[cfg(test)]
 mod tests;
 
-pub use reader::{Query, follow};
+pub use reader::{Query, follow, tail};
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -59,7 +59,11 @@ impl ContainerStart<'_> {
             |message: String| StartError::new(FailureReason::CreateContainerConfigError, message);
         security_context::verify_non_root(self.pod, self.container, &self.image.user)
             .map_err(invalid)?;
-        let config = self.config().await.map_err(|error| invalid(error.text()))?;
+        let mut config = self.config().await.map_err(|error| invalid(error.text()))?;
+        config.pid_target = self.pid_target().map_err(invalid)?;
+        config
+            .labels
+            .insert(crate::labels::ROUND.into(), self.handle.runtime_pod().round.to_string());
         let runtime = &self.ctx.runtime;
         let id = runtime.create_container(self.sandbox_id, config).await.map_err(|error| {
             let reason = match &error {
@@ -78,6 +82,21 @@ impl ContainerStart<'_> {
         }
         self.event("Started", "Container started");
         runtime.inspect_container(&id).await.map_err(failed)
+    }
+
+    /// Id of the container that an ephemeral one names as `targetContainerName`.
+    fn pid_target(&self) -> Result<Option<String>, String> {
+        let mut all =
+            self.pod.spec.iter().flat_map(|spec| spec.ephemeral_containers.iter().flatten());
+        let name = all
+            .find(|one| one.name == self.container.name)
+            .and_then(|own| own.target_container_name.as_deref());
+        let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
+        let runtime_pod = self.handle.runtime_pod();
+        let id =
+            runtime_pod.running().find(|one| one.config.name == name).map(|one| one.id.clone());
+        id.map(Some)
+            .ok_or_else(|| format!("unable to find target container {name}: it is not running"))
     }
 
     fn event(&self, reason: &str, note: &str) {
@@ -125,7 +144,8 @@ impl ContainerStart<'_> {
         let ctx = self.ctx;
         let (config_maps, secrets) = env::references(self.container);
         let downward_api = ctx.downward_api(self.ips);
-        let mut sources = EnvSources { downward_api, ..EnvSources::default() };
+        let pod_dir = ctx.config.pod_dir(&self.handle.id.uid);
+        let mut sources = EnvSources { downward_api, pod_dir, ..EnvSources::default() };
         for name in config_maps {
             let found = ctx.objects.config_map(self.handle, &name).await?;
             sources.config_maps.insert(name, found);
@@ -158,7 +178,8 @@ pub(super) async fn run_post_start_hook(
     target: Target,
     hook: LifecycleHandler,
 ) {
-    let result = lifecycle_hooks::run(&*ctx.runtime, &target, &hook, POST_START_TIMEOUT).await;
+    let result =
+        lifecycle_hooks::run(&ctx, &handle.pod(), &target, &hook, POST_START_TIMEOUT).await;
     if let Err(error) = &result {
         let name = target.container.name.as_str();
         tracing::info!(container = name, error, "postStart hook failed");

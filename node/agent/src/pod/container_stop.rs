@@ -41,6 +41,9 @@ impl ContainerStop {
             StopReason::ImageChanged => format!("Container {name} definition changed"),
             StopReason::PostStartHookFailed => return "FailedPostStartHook".into(),
             StopReason::NodeLeaseExpires => format!("Stopping container {name}: self-fencing"),
+            StopReason::AllContainersRestart => {
+                return format!("Stopping container {name}: all containers restart");
+            }
             StopReason::Resized => return format!("Container {name} resize requires restart"),
         };
         if self.restarts { format!("{note}, will be restarted") } else { note }
@@ -67,6 +70,12 @@ impl ContainerStop {
         self.handle.send(TaskResult::ContainerStopped { container_id: self.target.id });
     }
 
+    /// Runs the preStop hook of a sidecar, which is stopped later in its turn, and tells the worker its end.
+    pub(crate) async fn run_hook_only(self) {
+        self.run_pre_stop_hook().await;
+        self.handle.send(TaskResult::PreStopHook { container_id: self.target.id });
+    }
+
     /// Records the `Killing` event and runs the preStop hook; returns whether there was one to run.
     async fn run_pre_stop_hook(&self) -> bool {
         let container = &self.target.container;
@@ -76,7 +85,7 @@ impl ContainerStop {
         let hook = container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.pre_stop.as_ref());
         let timeout = self.deadline.saturating_duration_since(Instant::now());
         let Some(hook) = hook.filter(|_| !timeout.is_zero()) else { return false };
-        let result = lifecycle_hooks::run(&*self.ctx.runtime, &self.target, hook, timeout).await;
+        let result = lifecycle_hooks::run(&self.ctx, &pod, &self.target, hook, timeout).await;
         if let Err(error) = result {
             tracing::info!(container = container.name, error, "preStop hook failed");
             let reason = "FailedPreStopHook";

@@ -1,6 +1,6 @@
 //! Environment variables of a container: from Services, `envFrom` and `env`, where later ones win.
 //!
-//! Pure: [`references`] lists the objects to read, and [`environment`] takes them as
+//! [`references`] lists the objects to read, and [`environment`] takes them as
 //! [`EnvSources`].
 
 use super::downward_api::{self, DownwardApiContext};
@@ -17,6 +17,8 @@ pub(crate) struct EnvSources {
     /// Variables for Services ([`super::service_env`]).
     pub(crate) services: Vec<(String, String)>,
     pub(crate) downward_api: DownwardApiContext,
+    /// Directory with the Pod's volumes, for `fileKeyRef`.
+    pub(crate) pod_dir: std::path::PathBuf,
 }
 
 /// Names of ConfigMaps and of Secrets that a container's environment refers to.
@@ -167,8 +169,8 @@ impl EnvSources {
                 value => Ok(value),
             };
         }
-        if source.file_key_ref.is_some() {
-            return Err("environment from files of a volume is not supported".into());
+        if let Some(selector) = &source.file_key_ref {
+            return super::env_file::value(pod, &self.pod_dir, selector);
         }
         Ok(None)
     }

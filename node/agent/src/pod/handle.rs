@@ -32,6 +32,9 @@ pub(crate) enum TaskResult {
         container_id: String,
         succeeded: bool,
     },
+    PreStopHook {
+        container_id: String,
+    },
     ContainerStopped {
         container_id: String,
     },

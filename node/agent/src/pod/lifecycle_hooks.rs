@@ -2,16 +2,18 @@
 
 use super::probe::check::Target;
 use super::probe::{http, run_command};
+use crate::ctx::Ctx;
 use crate::timestamps::seconds;
-use k8s_openapi::api::core::v1::LifecycleHandler;
-use runtime::Runtime;
+use client::events::Type;
+use k8s_openapi::api::core::v1::{HTTPGetAction, LifecycleHandler, Pod};
 use std::time::Duration;
 
-const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
+const USER_AGENT: &str = "kube-lifecycle/1.37";
 
 /// Runs a hook to its end.
 pub(crate) async fn run(
-    runtime: &dyn Runtime,
+    ctx: &Ctx,
+    pod: &Pod,
     target: &Target,
     hook: &LifecycleHandler,
     timeout: Duration,
@@ -19,17 +21,14 @@ pub(crate) async fn run(
     if let Some(action) = &hook.exec {
         let command = action.command.clone().unwrap_or_default();
         let command_text = command.join(" ");
-        return match run_command(runtime, &target.id, command, timeout).await? {
+        let ended = run_command(&*ctx.runtime, &target.id, command, timeout).await;
+        return match ended.map_err(|error| error.to_string())? {
             (0, _) => Ok(()),
             (code, output) => Err(format!("command '{command_text}' exited with {code}: {output}")),
         };
     }
     if let Some(action) = &hook.http_get {
-        let request = target.request(action, "kube-lifecycle/1.37")?;
-        return match http::get(&request, timeout.min(HTTP_TIMEOUT)).await? {
-            (200..=399, _) => Ok(()),
-            (code, _) => Err(format!("HTTP status {code}")),
-        };
+        return get(ctx, pod, target, action, timeout).await;
     }
     if let Some(action) = &hook.sleep {
         let duration = seconds(action.seconds);
@@ -41,4 +40,38 @@ pub(crate) async fn run(
         };
     }
     Err("invalid handler: it has neither exec, httpGet nor sleep".into())
+}
+
+/// Sends a hook's request. As in upstream's `runHTTPHandler`, any response is a success, and a server without TLS
+/// gets the request again in plain text, without credentials.
+async fn get(
+    ctx: &Ctx,
+    pod: &Pod,
+    target: &Target,
+    action: &HTTPGetAction,
+    timeout: Duration,
+) -> Result<(), String> {
+    let (request, began) = (target.request(action, USER_AGENT)?, tokio::time::Instant::now());
+    let Err(failure) = request.send(timeout).await else { return Ok(()) };
+    if matches!(failure, http::Failure::NoTls) {
+        let mut plain = HTTPGetAction { scheme: None, ..action.clone() };
+        plain
+            .http_headers
+            .get_or_insert_default()
+            .retain(|one| !one.name.eq_ignore_ascii_case("authorization"));
+        if target
+            .request(&plain, USER_AGENT)?
+            .send(timeout.saturating_sub(began.elapsed()))
+            .await
+            .is_ok()
+        {
+            let note = format!(
+                "request to HTTPS lifecycle hook {} got HTTP response, retry with HTTP succeeded",
+                request.address()
+            );
+            ctx.events.pod(pod, Type::Warning, "LifecycleHTTPFallback", &note);
+            return Ok(());
+        }
+    }
+    Err(request.describe(&failure))
 }

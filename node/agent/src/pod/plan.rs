@@ -2,18 +2,18 @@
 //! worker's state.
 //!
 //! The worker calls [`plan`] after every change, takes the steps and calls it again, until it says
-//! to wait. Steps come in this order: termination of the Pod; its sandbox; init containers one by
-//! one (sidecars keep running); ephemeral containers; the Pod's containers. For example, a new Pod
+//! to wait. Steps come in this order: termination of the Pod; its sandbox; ephemeral containers; init
+//! containers one by one (sidecars keep running); the Pod's containers. For example, a new Pod
 //! with an init container `migrate` and a container `web` gets, one plan after the other:
 //!
 //! ```text
 //! CreateSandbox ─▶ StartContainer migrate ─▶ (Wait until it exits) ─▶ StartContainer web ─▶ Wait
 //! ```
 
-use super::resize;
 use super::runtime_pod::{RuntimePod, exit_code, is_running};
 use super::spec::{self, ContainerKind};
 use super::worker_state::{PullState, ResizePending, Termination, WorkerState};
+use super::{resize, restart_all};
 use crate::timestamps::seconds;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, Probe};
@@ -52,6 +52,7 @@ pub(crate) enum StopReason {
     /// The resize policy of a changed resource is `RestartContainer`.
     Resized,
     NodeLeaseExpires,
+    AllContainersRestart,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,8 @@ pub(crate) enum Step {
     StartContainer { kind: ContainerKind, name: String, attempt: u32 },
     /// Stop a container, and kill it at the deadline.
     StopContainer { id: String, name: String, reason: StopReason, deadline: Instant },
+    /// Run the preStop hook of a sidecar whose turn to stop has not come.
+    RunPreStopHook { id: String, name: String, deadline: Instant },
     /// Remove an old instance of a container.
     RemoveContainer { id: String },
     /// Change the cgroups of running containers to the allocated resources.
@@ -119,15 +122,20 @@ pub(crate) fn plan(view: View) -> Plan {
         return draft.finish();
     }
     let all = spec::containers(view.pod);
-    if advance_init_containers(view, &all, &mut draft) {
-        for (kind, container) in all.iter().filter(|(kind, _)| *kind == ContainerKind::Ephemeral) {
-            if view.runtime_pod.latest(&container.name).is_none() {
-                start(view, *kind, container, &mut draft);
-            }
+    let remaining = restart_all::remaining(view.pod, view.runtime_pod);
+    for container in &remaining {
+        stop(view, container, StopReason::AllContainersRestart, view.now, &mut draft);
+    }
+    for (kind, container) in all.iter().filter(|(kind, _)| *kind == ContainerKind::Ephemeral) {
+        let has_run = view.state.earlier_attempts(&container.name) > 0;
+        if !has_run && view.runtime_pod.latest(&container.name).is_none() {
+            start(view, *kind, container, &mut draft);
         }
+    }
+    if remaining.is_empty() && advance_init_containers(view, &all, &mut draft) {
         for (kind, container) in all.iter().filter(|(kind, _)| *kind == ContainerKind::Main) {
             advance(view, *kind, container, &mut draft);
-            if runs_post_start_hook(view, container) {
+            if awaits_post_start_hook(view, container, &draft) {
                 break;
             }
         }
@@ -163,8 +171,8 @@ pub(crate) fn outcome(view: View) -> Option<Outcome> {
     }
     let all = spec::containers(view.pod);
     let final_code = |kind: ContainerKind, container: &Container| {
-        let code = exit_code(view.runtime_pod.latest(&container.name)?)?;
-        (!spec::should_restart(view.pod, kind, container, code)).then_some(code)
+        let latest = view.runtime_pod.latest(&container.name)?;
+        exit_code(latest).filter(|_| !restarts(view, kind, container, latest))
     };
     if !has_started_containers(view, &all) {
         let inits = all.iter().filter(|(kind, _)| *kind == ContainerKind::Init);
@@ -183,6 +191,20 @@ pub(crate) fn outcome(view: View) -> Option<Outcome> {
     }
 }
 
+/// Whether another instance follows this one. True for one that has not exited.
+pub(crate) fn restarts(
+    view: View,
+    kind: ContainerKind,
+    container: &Container,
+    instance: &runtime::Container,
+) -> bool {
+    let is_replaced =
+        view.runtime_pod.is_outdated(instance) || view.state.replaced.contains(&instance.id);
+    (is_replaced && kind != ContainerKind::Ephemeral)
+        || exit_code(instance)
+            .is_none_or(|code| spec::should_restart(view.pod, kind, container, code))
+}
+
 /// Whether any of the Pod's own containers was created in the newest sandbox, or, if that is not
 /// ready, in any.
 fn has_started_containers(view: View, all: &[(ContainerKind, Cow<Container>)]) -> bool {
@@ -196,7 +218,7 @@ fn has_started_containers(view: View, all: &[(ContainerKind, Cow<Container>)]) -
 }
 
 /// Stops all containers but sidecars, then sidecars one by one in reverse order, then releases the
-/// Pod's resources.
+/// Pod's resources. All preStop hooks begin at once, as in upstream's `killContainer`.
 fn terminate(view: View, termination: Option<&Termination>) -> Plan {
     let all = spec::containers(view.pod);
     let sidecars = || all.iter().rev().filter(|(kind, _)| *kind == ContainerKind::Sidecar);
@@ -206,7 +228,10 @@ fn terminate(view: View, termination: Option<&Termination>) -> Plan {
         None => view.now + seconds(spec::grace_seconds(view.pod)),
     };
     let mut draft = Draft::default();
-    let mut is_running = false;
+    for (_, sidecar) in sidecars() {
+        run_pre_stop_hook(view, sidecar, deadline, &mut draft);
+    }
+    let mut is_running = !draft.steps.is_empty();
     for container in view.runtime_pod.running().filter(|one| !is_sidecar(&one.config.name)) {
         is_running = true;
         stop(view, container, StopReason::PodTerminates, deadline, &mut draft);
@@ -218,10 +243,27 @@ fn terminate(view: View, termination: Option<&Termination>) -> Plan {
         view.runtime_pod.running().find(|running| running.config.name == container.name)
     });
     if let Some(container) = last_sidecar {
-        stop(view, container, StopReason::PodTerminates, deadline, &mut draft);
+        let runs_hook = view.state.pre_stop_hooks.get(&container.id) == Some(&false);
+        let hook_ends_at = termination.map_or(deadline, |termination| termination.deadline);
+        if runs_hook && hook_ends_at > view.now {
+            draft.wake_at(hook_ends_at);
+        } else {
+            stop(view, container, StopReason::PodTerminates, deadline, &mut draft);
+        }
         return draft.finish();
     }
     if view.state.is_released { Plan::Finished } else { Plan::Steps(vec![Step::Release]) }
+}
+
+fn run_pre_stop_hook(view: View, sidecar: &Container, deadline: Instant, draft: &mut Draft) {
+    if sidecar.lifecycle.as_ref().is_some_and(|hooks| hooks.pre_stop.is_some())
+        && let Some(running) = view.runtime_pod.latest(&sidecar.name).filter(|one| is_running(one))
+        && !view.state.pre_stop_hooks.contains_key(&running.id)
+        && !view.state.stopping.contains_key(&running.id)
+    {
+        let (id, name) = (running.id.clone(), sidecar.name.clone());
+        draft.steps.push(Step::RunPreStopHook { id, name, deadline });
+    }
 }
 
 /// Stops a container, unless it is being stopped with about the same deadline.
@@ -272,7 +314,7 @@ fn advance_init_containers(
                 advance(view, *kind, container, draft);
                 let is_up = current
                     .is_some_and(|one| is_running(one) && is_started(view, container, &one.id));
-                if !has_started && (!is_up || runs_post_start_hook(view, container)) {
+                if !has_started && !is_up {
                     return false;
                 }
             }
@@ -286,21 +328,39 @@ fn advance_init_containers(
     true
 }
 
-/// Whether a running container has passed its startup probe, if it has one.
+/// Whether a running container has passed its postStart hook and its startup probe, if it has them.
 pub(crate) fn is_started(view: View, container: &Container, id: &str) -> bool {
-    let result = view.state.probes.get(id).and_then(|results| results.startup);
-    container.startup_probe.is_none() || result == Some(true)
+    let results = view.state.probes.get(id).copied().unwrap_or_default();
+    !view.state.post_start_hooks.contains(id)
+        && !results.post_start_hook_failed
+        && (container.startup_probe.is_none() || results.startup == Some(true))
 }
 
-fn runs_post_start_hook(view: View, container: &Container) -> bool {
+/// Whether a container's postStart hook runs or is about to. One that waits for a retry holds back no other.
+fn awaits_post_start_hook(view: View, container: &Container, draft: &Draft) -> bool {
+    let has_hook = container.lifecycle.as_ref().is_some_and(|hooks| hooks.post_start.is_some());
+    let starts = matches!(draft.steps.last(), Some(Step::StartContainer { name, .. }) if *name == container.name);
     let current = view.runtime_pod.current(&container.name);
-    current.is_some_and(|current| view.state.post_start_hooks.contains(&current.id))
+    (has_hook && (starts || is_pulling(view, container)))
+        || current.is_some_and(|current| view.state.post_start_hooks.contains(&current.id))
+}
+
+fn is_pulling(view: View, container: &Container) -> bool {
+    view.state.pulls.get(&container.name).is_some_and(|pull| {
+        Some(&pull.image) == container.image.as_ref() && matches!(pull.state, PullState::Running)
+    })
 }
 
 /// Starts, restarts or stops one container, whichever its state asks for.
 fn advance(view: View, kind: ContainerKind, container: &Container, draft: &mut Draft) {
     let Some(current) = view.runtime_pod.current(&container.name) else {
-        return start(view, kind, container, draft);
+        // A new sandbox is initialized again, but a container that has done its work stays ended.
+        let latest =
+            view.runtime_pod.latest(&container.name).filter(|_| kind == ContainerKind::Main);
+        if latest.is_none_or(|latest| restarts(view, kind, container, latest)) {
+            start(view, kind, container, draft);
+        }
+        return;
     };
     match &current.state {
         // An earlier agent has created it and ended before the start.
@@ -324,8 +384,7 @@ fn advance(view: View, kind: ContainerKind, container: &Container, draft: &mut D
             stop(view, current, reason, view.now + seconds(grace), draft);
         }
         ContainerState::Exited(_) | ContainerState::Unknown => {
-            let code = exit_code(current).unwrap_or_default();
-            if spec::should_restart(view.pod, kind, container, code) {
+            if restarts(view, kind, container, current) {
                 start(view, kind, container, draft);
             }
         }
@@ -361,9 +420,7 @@ fn stop_reason(
 
 /// Starts a container, unless its image is being pulled or its retry delay is not over.
 fn start(view: View, kind: ContainerKind, container: &Container, draft: &mut Draft) {
-    let pull = view.state.pulls.get(&container.name);
-    let pull = pull.filter(|pull| Some(&pull.image) == container.image.as_ref());
-    if pull.is_some_and(|pull| matches!(pull.state, PullState::Running)) {
+    if is_pulling(view, container) {
         return;
     }
     if let Some(at) = start_allowed_at(view, container)
@@ -401,7 +458,14 @@ fn remove_old_instances(view: View, all: &[(ContainerKind, Cow<Container>)], dra
         draft.steps.extend(exited.map(|old| Step::RemoveContainer { id: old.id.clone() }));
     }
     if has_started_containers(view, all) {
-        let old = view.runtime_pod.old_sandboxes.iter();
+        // The last instance of a container is the record that it has ended.
+        let latest =
+            || all.iter().filter_map(|(_, container)| view.runtime_pod.latest(&container.name));
+        let old = view
+            .runtime_pod
+            .old_sandboxes
+            .iter()
+            .filter(|old| latest().all(|one| one.sandbox != old.id));
         draft.steps.extend(old.map(|old| Step::RemoveSandbox { id: old.id.clone() }));
     }
 }

@@ -16,6 +16,8 @@ pub(crate) struct RuntimePod {
     pub(crate) old_sandboxes: Vec<Sandbox>,
     /// Containers of all sandboxes, oldest first.
     pub(crate) containers: Vec<Container>,
+    /// The current round; see [`super::restart_all`].
+    pub(crate) round: u32,
 }
 
 impl RuntimePod {
@@ -23,7 +25,8 @@ impl RuntimePod {
     pub(crate) fn new(mut sandboxes: Vec<Sandbox>, mut containers: Vec<Container>) -> Self {
         sandboxes.sort_by_key(|sandbox| (sandbox.config.attempt, sandbox.created_at));
         containers.sort_by_key(|container| (container.config.attempt, container.created_at));
-        Self { sandbox: sandboxes.pop(), old_sandboxes: sandboxes, containers }
+        let round = containers.iter().map(round).max().unwrap_or(0);
+        Self { sandbox: sandboxes.pop(), round, old_sandboxes: sandboxes, containers }
     }
 
     /// The newest sandbox and those before it.
@@ -46,10 +49,16 @@ impl RuntimePod {
         self.containers.iter().rev().find(|container| container.config.name == name)
     }
 
-    /// The newest instance of a container, if it is in the newest sandbox.
+    /// The newest instance of a container, if it is in the newest sandbox and of the current round.
     pub(crate) fn current(&self, name: &str) -> Option<&Container> {
         let sandbox = self.sandbox.as_ref()?;
-        self.latest(name).filter(|container| container.sandbox == sandbox.id)
+        self.latest(name)
+            .filter(|container| container.sandbox == sandbox.id && !self.is_outdated(container))
+    }
+
+    /// Whether a container is of an earlier round.
+    pub(crate) fn is_outdated(&self, container: &Container) -> bool {
+        round(container) < self.round
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = &Container> {
@@ -91,6 +100,15 @@ impl RuntimePod {
         }
         self.containers = refreshed;
     }
+}
+
+fn round(container: &Container) -> u32 {
+    container
+        .config
+        .labels
+        .get(crate::labels::ROUND)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(0)
 }
 
 pub(crate) fn is_running(container: &Container) -> bool {

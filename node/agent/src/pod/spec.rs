@@ -117,6 +117,15 @@ fn restart_policy(pod: &Pod) -> &str {
     policy.unwrap_or("Always")
 }
 
+/// Action of the first of a container's `restartPolicyRules` that matches an exit code.
+pub(crate) fn restart_action(container: &Container, code: i32) -> Option<&str> {
+    container.restart_policy_rules.iter().flatten().find_map(|rule| {
+        let codes = rule.exit_codes.as_ref()?;
+        let is_listed = codes.values.iter().flatten().any(|value| *value == code);
+        (is_listed == (codes.operator == "In")).then_some(rule.action.as_str())
+    })
+}
+
 /// Whether a container restarts after exiting with a code.
 pub(crate) fn should_restart(
     pod: &Pod,
@@ -130,12 +139,8 @@ pub(crate) fn should_restart(
     if kind == ContainerKind::Ephemeral {
         return false;
     }
-    for rule in container.restart_policy_rules.iter().flatten() {
-        let Some(codes) = &rule.exit_codes else { continue };
-        let listed = codes.values.iter().flatten().any(|value| *value == code);
-        if listed == (codes.operator == "In") {
-            return rule.action.starts_with("Restart");
-        }
+    if restart_action(container, code).is_some() {
+        return true;
     }
     let policy = container.restart_policy.as_deref().unwrap_or(restart_policy(pod));
     match (policy, kind) {
@@ -157,9 +162,10 @@ pub(crate) fn hostname(pod: &Pod) -> String {
     cut.trim_end_matches(['-', '.']).to_owned()
 }
 
-/// Fully qualified domain name of a Pod that has a subdomain.
+/// Fully qualified domain name of a Pod that has a subdomain and no `hostnameOverride`.
 pub(crate) fn fqdn(pod: &Pod, domain: &str) -> Option<String> {
-    let subdomain = pod.spec.as_ref()?.subdomain.as_deref().filter(|name| !name.is_empty())?;
+    let spec = pod.spec.as_ref().filter(|spec| spec.hostname_override.is_none())?;
+    let subdomain = spec.subdomain.as_deref().filter(|name| !name.is_empty())?;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     Some(format!("{}.{subdomain}.{namespace}.svc.{domain}", hostname(pod)))
 }

@@ -7,8 +7,8 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
 const MAX_MESSAGE_BYTES: u64 = 4096;
-const MAX_LOG_BYTES: u64 = 2048;
-const MAX_LOG_LINES: usize = 80;
+const MAX_LOG_BYTES: usize = 2048;
+const MAX_LOG_LINES: u64 = 80;
 
 /// Reads the termination message of a container that has exited.
 pub(crate) fn read(container: &Container) -> Option<String> {
@@ -22,11 +22,7 @@ pub(crate) fn read(container: &Container) -> Option<String> {
     let failed = super::runtime_pod::exit_code(container) != Some(0);
     let log = container.config.log_path.as_deref().filter(|_| failed);
     match (policy, log) {
-        (Some("FallbackToLogsOnError"), Some(log)) => {
-            // A record has a timestamp and more before its text.
-            let records = tail(log, 2 * MAX_LOG_BYTES)?;
-            Some(record_texts(&records)).filter(|text| !text.is_empty())
-        }
+        (Some("FallbackToLogsOnError"), Some(log)) => log_tail(log),
         _ => None,
     }
 }
@@ -41,37 +37,29 @@ fn tail(path: &Path, max_bytes: u64) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The texts of the last log records, without timestamp, stream and tag.
-fn record_texts(records: &str) -> String {
-    let texts: Vec<&str> = records
-        .lines()
-        .filter_map(|line| {
-            let mut parts = line.splitn(4, ' ');
-            let (_, stream, _, text) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-            matches!(stream, "stdout" | "stderr").then_some(text)
-        })
-        .collect();
-    let last = &texts[texts.len().saturating_sub(MAX_LOG_LINES)..];
-    let mut text = last.iter().map(|line| format!("{line}\n")).collect::<String>();
-    let max_bytes = usize::try_from(MAX_LOG_BYTES).unwrap_or_default();
-    if text.len() > max_bytes {
-        let mut from = text.len() - max_bytes;
-        while !text.is_char_boundary(from) {
-            from += 1;
-        }
-        text.drain(..from);
-    }
-    text
+fn log_tail(log: &Path) -> Option<String> {
+    let output = runtime::log::tail(log, MAX_LOG_LINES).ok()?;
+    Some(
+        String::from_utf8_lossy(&output[output.len().saturating_sub(MAX_LOG_BYTES)..]).into_owned(),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use runtime::log::{Stream, Writer};
 
     #[test]
-    fn a_message_from_the_log_has_the_texts_of_its_records() {
-        let records = "cut off line\n2026-01-01T00:00:00.0Z stdout F one two\n\
-                       2026-01-01T00:00:00.0Z stderr F three\n";
-        assert_eq!(record_texts(records), "one two\nthree\n");
+    fn a_message_from_the_log_is_the_end_of_the_output() {
+        let message = |output: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let mut log = Writer::open(file.path(), 1 << 20, 2).unwrap();
+            log.write(Stream::Stdout, output.as_bytes()).unwrap();
+            log.finish(Stream::Stdout).unwrap();
+            log_tail(file.path()).unwrap()
+        };
+        assert_eq!(message("one two\nDONE"), "one two\nDONE");
+        assert_eq!(message(&"a\n".repeat(100)), "a\n".repeat(80));
+        assert_eq!(message(&"a".repeat(17_000)), "a".repeat(2048));
     }
 }

@@ -190,6 +190,10 @@ pub(crate) struct WorkerState {
     pub(crate) fenced: HashSet<String>,
     /// Ids of containers whose postStart hook runs.
     pub(crate) post_start_hooks: HashSet<String>,
+    /// Ids of sidecars whose preStop hook has begun ahead of their stop, and whether it has ended.
+    pub(crate) pre_stop_hooks: HashMap<String, bool>,
+    /// Ids of containers that were stopped in order to start again, whatever their exit code.
+    pub(crate) replaced: HashSet<String>,
     pub(crate) resize: ResizeState,
     /// By container id.
     pub(crate) probes: HashMap<String, ProbeResults>,
@@ -244,6 +248,18 @@ impl WorkerState {
         retry_at: Instant,
     ) {
         self.start_failures.insert(name.to_owned(), StartFailure { reason, message, retry_at });
+    }
+
+    /// Ends the delays of containers whose image has changed.
+    pub(crate) fn retry_after_image_change(&mut self, old: &Pod, new: &Pod) {
+        for (_, container) in super::spec::containers(new) {
+            if super::spec::container(old, &container.name)
+                .is_some_and(|(_, old)| old.image != container.image)
+            {
+                self.backoff.remove(&container.name);
+                self.start_failures.remove(&container.name);
+            }
+        }
     }
 
     /// Records that the sandbox was not created.
@@ -313,6 +329,7 @@ impl WorkerState {
         }
         let exists = |id: &str| containers.iter().any(|one| one.id == id);
         self.exited_at.retain(|id, _| exists(id));
+        self.replaced.retain(|id| exists(id));
         self.termination_messages.retain(|id, _| exists(id));
         let runs = |id: &str| containers.iter().any(|one| one.id == id && is_running(one));
         self.stopping.retain(|id, _| runs(id));

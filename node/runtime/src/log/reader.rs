@@ -52,12 +52,13 @@ pub async fn follow(
         partial: Vec::new(),
     };
     let mut left = query.limit_bytes.unwrap_or(u64::MAX);
+    let mut is_continued = false;
     loop {
         // `running` is checked before the read, so that the last records are never missed.
         let is_running = query.follow && running();
         let mut chunk = Vec::new();
         while let Some(record) = source.next()? {
-            format_record(&record, &query, &mut chunk);
+            format_record(&record, &query, &mut is_continued, &mut chunk);
             if chunk.len() >= CHUNK_BYTES && !send(&out, &mut chunk, &mut left).await {
                 return Ok(());
             }
@@ -68,7 +69,7 @@ pub async fn follow(
         if source.is_rotated(path) {
             // The old file may have got more records between the last read and the rotation.
             while let Some(record) = source.next()? {
-                format_record(&record, &query, &mut chunk);
+                format_record(&record, &query, &mut is_continued, &mut chunk);
             }
             if !send(&out, &mut chunk, &mut left).await {
                 return Ok(());
@@ -84,6 +85,18 @@ pub async fn follow(
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
+}
+
+/// The output in the last records of a log.
+pub fn tail(path: &Path, records: u64) -> io::Result<Vec<u8>> {
+    let mut file = File::open(path)?;
+    let offset = tail_offset(&mut file, records)?;
+    file.seek(SeekFrom::Start(offset))?;
+    let mut output = Vec::new();
+    for record in BufReader::new(file).split(b'\n') {
+        format_record(&record?, &Query::default(), &mut false, &mut output);
+    }
+    Ok(output)
 }
 
 /// Sends a chunk, cut to the remaining `left` bytes. Returns `false` when the limit is reached or
@@ -134,7 +147,8 @@ impl LogFile {
 }
 
 /// Appends a record in the requested format. Lines that are not CRI records are skipped.
-fn format_record(record: &[u8], query: &Query, out: &mut Vec<u8>) {
+/// `is_continued` says whether the record before was partial.
+fn format_record(record: &[u8], query: &Query, is_continued: &mut bool, out: &mut Vec<u8>) {
     let mut parts = record.splitn(4, |byte| *byte == b' ');
     let (Some(time), Some(stream), Some(mark), Some(text)) =
         (parts.next(), parts.next(), parts.next(), parts.next())
@@ -150,12 +164,13 @@ fn format_record(record: &[u8], query: &Query, out: &mut Vec<u8>) {
             return;
         }
     }
-    if query.timestamps {
+    if query.timestamps && !*is_continued {
         out.extend_from_slice(time);
         out.push(b' ');
     }
     out.extend_from_slice(text);
-    if mark.starts_with(b"F") {
+    *is_continued = !mark.starts_with(b"F");
+    if !*is_continued {
         out.push(b'\n');
     }
 }

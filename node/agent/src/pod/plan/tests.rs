@@ -34,6 +34,7 @@ fn short(step: Step) -> String {
         Step::RemoveSandbox { id } => format!("remove sandbox {id}"),
         Step::StartContainer { name, attempt, .. } => format!("start {name} {attempt}"),
         Step::StopContainer { id, reason, .. } => format!("stop {id} {reason:?}"),
+        Step::RunPreStopHook { id, .. } => format!("hook {id}"),
         Step::RemoveContainer { id } => format!("remove {id}"),
         Step::ActuateResources => "actuate".into(),
         Step::Release => "release".into(),
@@ -226,4 +227,42 @@ fn a_container_starts_after_the_post_start_hook_of_the_one_before_it() {
     assert_eq!(pod.steps(), [""; 0]);
     pod.state.post_start_hooks.clear();
     assert_eq!(pod.steps(), ["start b 0"]);
+}
+
+#[test]
+fn ephemeral_containers_start_while_the_pod_initializes() {
+    let mut spec = with_init_containers();
+    spec["ephemeralContainers"] = json!([{"name": "debug", "image": "i"}]);
+    assert_eq!(
+        PodFixture::new(spec).with_sandbox().with("init", 0, Running).steps(),
+        ["start debug 0"]
+    );
+}
+
+#[test]
+fn a_completed_container_does_not_run_again_in_a_new_sandbox() {
+    let spec = json!({"restartPolicy": "OnFailure", "containers": [{"name": "a"}, {"name": "b"}]});
+    let mut pod =
+        PodFixture::new(spec).with_sandbox().with("a", 0, exited(0)).with("b", 0, exited(137));
+    let old = runtime::Sandbox { id: "old".into(), ..pod.runtime_pod.sandbox.clone().unwrap() };
+    for container in &mut pod.runtime_pod.containers {
+        container.sandbox.clone_from(&old.id);
+    }
+    pod.runtime_pod.old_sandboxes.push(old);
+    assert_eq!(pod.steps(), ["start b 1"]);
+    assert_eq!(pod.with("b", 1, Running).steps(), [""; 0]);
+}
+
+#[test]
+fn the_pre_stop_hook_of_a_sidecar_begins_at_once_and_ends_before_its_stop() {
+    let mut spec = with_init_containers();
+    spec["initContainers"][1]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});
+    let pod = PodFixture::new(spec).with_sandbox().with("side", 0, Running).with("a", 0, Running);
+    let mut pod = pod.terminating(TerminationCause::Deleted, GRACE);
+    assert_eq!(pod.steps(), ["hook side-0", "stop a-0 PodTerminates"]);
+    pod.runtime_pod.containers[1].state = exited(0);
+    pod.state.pre_stop_hooks.insert("side-0".into(), false);
+    assert_eq!(pod.wait_seconds(), Some(30));
+    pod.state.pre_stop_hooks.insert("side-0".into(), true);
+    assert_eq!(pod.steps(), ["stop side-0 PodTerminates"]);
 }

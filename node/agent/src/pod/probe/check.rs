@@ -1,12 +1,14 @@
 //! One attempt of a probe: `exec`, `httpGet`, `tcpSocket` or `grpc`.
 
-use super::{exec, grpc, http};
+use super::exec::{self, ExecError};
+use super::{grpc, http};
+use crate::pod::expansion::expand;
+use crate::url_host::bracketed;
 use k8s_openapi::api::core::v1::{Container, HTTPGetAction, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use runtime::Runtime;
 use std::net::IpAddr;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// A container, and where its probes and hooks connect to.
 pub(crate) struct Target {
@@ -30,67 +32,80 @@ impl Target {
         number.ok_or_else(|| format!("couldn't find port: {port:?}"))
     }
 
+    fn host(&self, own: Option<&String>) -> String {
+        own.filter(|host| !host.is_empty()).cloned().unwrap_or_else(|| self.ip.to_string())
+    }
+
     pub(crate) fn request(
         &self,
         action: &HTTPGetAction,
-        user_agent: &str,
+        user_agent: &'static str,
     ) -> Result<http::Get, String> {
-        let host = action.host.clone().filter(|host| !host.is_empty());
-        Ok(http::Get {
-            tls: action.scheme.as_deref() == Some("HTTPS"),
-            host: host.unwrap_or_else(|| self.ip.to_string()),
-            port: self.port(&action.port)?,
-            path: action.path.clone().unwrap_or_else(|| "/".into()),
-            headers: action
-                .http_headers
-                .iter()
-                .flatten()
-                .map(|header| (header.name.clone(), header.value.clone()))
-                .collect(),
-            user_agent: user_agent.to_owned(),
+        let (host, port) = (self.host(action.host.as_ref()), self.port(&action.port)?);
+        http::Get::new(action, &host, port, user_agent).map_err(|error| error.to_string())
+    }
+
+    /// Expands only the values that stand in `env`, as upstream's `ExpandContainerCommandOnlyStatic`.
+    fn expand(&self, word: &str) -> String {
+        expand(word, |name| {
+            let variable = self.container.env.iter().flatten().rfind(|one| one.name == name)?;
+            Some(variable.value.clone().unwrap_or_default())
         })
     }
 }
 
-/// Probes once. The error is the message for the event.
+/// Result of an attempt, with the message for its event.
+pub(crate) enum Attempt {
+    Success,
+    /// Counts as a success.
+    Warning(String),
+    Failure(String),
+}
+
+/// Probes once. An error says nothing about the container, and counts towards no threshold.
 pub(crate) async fn check(
     runtime: &dyn Runtime,
     target: &Target,
     probe: &Probe,
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<Attempt, String> {
     if let Some(action) = &probe.exec {
-        let command = action.command.clone().unwrap_or_default();
-        let (code, output) = exec::run(runtime, &target.id, command, timeout).await?;
-        return if code == 0 { Ok(()) } else { Err(output) };
+        let command = action.command.iter().flatten().map(|word| target.expand(word)).collect();
+        return match exec::run(runtime, &target.id, command, timeout).await {
+            Ok((0, _)) => Ok(Attempt::Success),
+            Ok((_, output)) => Ok(Attempt::Failure(output)),
+            Err(error @ ExecError::TimedOut(..)) => Ok(Attempt::Failure(error.to_string())),
+            Err(ExecError::NotRun(error)) => Err(error),
+        };
     }
     if let Some(action) = &probe.http_get {
         let request = target.request(action, "kube-probe/1.37")?;
-        let (code, _) = http::get(&request, timeout).await?;
-        return match code {
-            200..=399 => Ok(()),
-            code => Err(format!("HTTP probe failed with statuscode: {code}")),
-        };
+        return Ok(
+            match request.send(timeout).await.map(|response| (response.status, response.body)) {
+                Ok((200..=299, _)) => Attempt::Success,
+                Ok((300..=399, body)) => {
+                    Attempt::Warning(format!("Probe terminated redirects, Response body: {body}"))
+                }
+                Ok((code, _)) => {
+                    Attempt::Failure(format!("HTTP probe failed with statuscode: {code}"))
+                }
+                Err(failure) => Attempt::Failure(request.describe(&failure)),
+            },
+        );
     }
     if let Some(action) = &probe.tcp_socket {
-        let host = action.host.clone().filter(|host| !host.is_empty());
-        let host = host.unwrap_or_else(|| target.ip.to_string());
-        let port = target.port(&action.port)?;
-        let connect = TcpStream::connect((host.as_str(), port));
-        return match tokio::time::timeout(timeout, connect).await {
-            Err(_) => Err(format!("dial tcp {host}:{port}: i/o timeout")),
-            Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                Err(format!("dial tcp {host}:{port}: connect: connection refused"))
-            }
-            Ok(Err(error)) => Err(format!("dial tcp {host}:{port}: connect: {error}")),
-            Ok(Ok(_)) => Ok(()),
-        };
+        let (host, port) = (target.host(action.host.as_ref()), target.port(&action.port)?);
+        let address = format!("{}:{port}", bracketed(&host));
+        return Ok(match tokio::time::timeout(timeout, http::dial(&address)).await {
+            Err(_) => Attempt::Failure(format!("dial tcp {address}: i/o timeout")),
+            Ok(connected) => connected.err().map_or(Attempt::Success, Attempt::Failure),
+        });
     }
-    if let Some(action) = &probe.grpc {
-        let port = target.port(&IntOrString::Int(action.port))?;
-        let service = action.service.as_deref().unwrap_or_default();
-        return grpc::check(target.ip, port, service, timeout).await;
-    }
-    // Validation lets no probe without a handler pass.
-    Ok(())
+    let action = probe.grpc.as_ref().ok_or("missing probe handler")?;
+    let port = target.port(&IntOrString::Int(action.port))?;
+    let service = action.service.as_deref().unwrap_or_default();
+    Ok(grpc::check(target.ip, port, service, timeout)
+        .await
+        .err()
+        .map_or(Attempt::Success, Attempt::Failure))
 }

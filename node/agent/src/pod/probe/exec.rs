@@ -6,13 +6,21 @@ use tokio::io::AsyncReadExt;
 
 const MAX_OUTPUT_BYTES: usize = 10 << 10;
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExecError {
+    #[error("command timed out: \"{0}\" timed out after {1}s")]
+    TimedOut(String, u64),
+    #[error("{0}")]
+    NotRun(String),
+}
+
 /// Runs a command to its end; returns its exit code and output.
 pub(crate) async fn run(
     runtime: &dyn Runtime,
     id: &str,
     command: Vec<String>,
     timeout: Duration,
-) -> Result<(i32, String), String> {
+) -> Result<(i32, String), ExecError> {
     let command_text = command.join(" ");
     let exec = Exec { command, stdout: true, stderr: true, ..Exec::default() };
     let session_end = async {
@@ -25,11 +33,8 @@ pub(crate) async fn run(
         Ok((code, format!("{stdout}{stderr}")))
     };
     match tokio::time::timeout(timeout, session_end).await {
-        Ok(result) => result,
-        Err(_) => Err(format!(
-            "command timed out: \"{command_text}\" timed out after {}s",
-            timeout.as_secs()
-        )),
+        Ok(result) => result.map_err(ExecError::NotRun),
+        Err(_) => Err(ExecError::TimedOut(command_text, timeout.as_secs())),
     }
 }
 

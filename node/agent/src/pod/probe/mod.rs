@@ -17,7 +17,7 @@ use super::spec::{self, ContainerKind};
 use crate::ctx::Ctx;
 use crate::stats::probes::type_name;
 use crate::timestamps;
-use check::Target;
+use check::{Attempt, Target};
 use client::events::Type;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use std::collections::HashMap;
@@ -106,7 +106,9 @@ fn desired_probes<'a>(
     for (kind, container) in all {
         let instance = view.runtime_pod.current(&container.name).filter(|one| is_running(one));
         let Some(instance) = instance else { continue };
-        if !matches!(kind, ContainerKind::Main | ContainerKind::Sidecar) {
+        if !matches!(kind, ContainerKind::Main | ContainerKind::Sidecar)
+            || view.state.post_start_hooks.contains(&instance.id)
+        {
             continue;
         }
         let results = view.state.probes.get(&instance.id).copied().unwrap_or_default();
@@ -218,20 +220,29 @@ impl ProbeWorker {
             tokio::time::sleep_until(next).await;
             next = (next + period).max(Instant::now() + Duration::from_millis(1));
             let began = Instant::now();
-            let result = self.attempt(timeout).await;
-            attempts.add(result.is_ok(), began.elapsed());
+            let attempt = match self.attempt(timeout).await {
+                Ok(attempt) => attempt,
+                Err(error) => {
+                    self.event("Unhealthy", "errored and resulted in unknown state", &error);
+                    continue;
+                }
+            };
+            let has_passed = !matches!(attempt, Attempt::Failure(_));
+            attempts.add(has_passed, began.elapsed());
             if let Some(backoff) = &mut early_retries {
                 let delay = backoff.next_delay();
-                if result.is_err() && delay < period {
+                if !has_passed && delay < period {
                     next = Instant::now() + delay;
                     continue;
                 }
                 early_retries = None;
             }
-            if let Err(error) = &result {
-                self.record_failure(error);
+            match &attempt {
+                Attempt::Success => {}
+                Attempt::Warning(text) => self.event("ProbeWarning", "warning", text),
+                Attempt::Failure(text) => self.event("Unhealthy", "failed", text),
             }
-            let Some(succeeded) = self.counter.add(result.is_ok()) else { continue };
+            let Some(succeeded) = self.counter.add(has_passed) else { continue };
             let (container_id, probe) = (self.target.id.clone(), self.type_);
             self.handle.send(TaskResult::Probe { container_id, probe, succeeded });
             let is_final = match self.type_ {
@@ -245,20 +256,20 @@ impl ProbeWorker {
         }
     }
 
-    async fn attempt(&self, timeout: Duration) -> Result<(), String> {
+    async fn attempt(&self, timeout: Duration) -> Result<Attempt, String> {
         // Simulated Pods have no network: probes over it succeed as long as the container runs.
         if !self.ctx.config.create_files && self.spec.exec.is_none() {
-            return Ok(());
+            return Ok(Attempt::Success);
         }
         check::check(&*self.ctx.runtime, &self.target, &self.spec, timeout).await
     }
 
-    fn record_failure(&self, error: &str) {
+    fn event(&self, reason: &str, outcome: &str, text: &str) {
         let type_ = type_name(self.type_);
-        let note = format!("{type_} probe failed: {error}");
+        let note = format!("{type_} probe {outcome}: {text}");
         let container = (self.kind, self.target.container.name.as_str());
         let events = &self.ctx.events;
-        events.container(&self.handle.pod(), container, Type::Warning, "Unhealthy", &note);
+        events.container(&self.handle.pod(), container, Type::Warning, reason, &note);
     }
 }
 

@@ -1,6 +1,7 @@
 //! The Pod conditions that the kubelet owns.
 
 use crate::pod::plan::View;
+use crate::pod::restart_all;
 use crate::pod::runtime_pod::is_running;
 use crate::pod::spec::{self, ContainerKind};
 use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition, PodStatus};
@@ -48,7 +49,7 @@ pub(super) fn conditions(view: View, stored: &PodStatus, parts: &Parts) -> Vec<P
         ("PodScheduled", Verdict::of(true)),
     ];
     let stored = stored.conditions.as_deref().unwrap_or_default();
-    let own = own.into_iter().chain(resize(view));
+    let own = own.into_iter().chain(resize(view)).chain(all_restarting(view, parts));
     let mut conditions: Vec<PodCondition> =
         own.map(|(type_, verdict)| condition(view, type_, verdict, stored)).collect();
     let is_foreign = |old: &&PodCondition| {
@@ -58,6 +59,24 @@ pub(super) fn conditions(view: View, stored: &PodStatus, parts: &Parts) -> Vec<P
     let foreign: Vec<PodCondition> = stored.iter().filter(is_foreign).cloned().collect();
     conditions.extend(foreign);
     conditions
+}
+
+/// `AllContainersRestarting`, which only Pods with such a rule have.
+fn all_restarting(view: View, parts: &Parts) -> Option<(&'static str, Verdict)> {
+    if !restart_all::is_possible(view.pod) {
+        return None;
+    }
+    let verdict = match parts.phase {
+        "Succeeded" => Verdict::not("PodCompleted", None),
+        "Failed" => Verdict::not("PodFailed", None),
+        _ if restart_all::remaining(view.pod, view.runtime_pod).is_empty() => Verdict::of(false),
+        _ => Verdict {
+            is_true: true,
+            reason: Some("RestartAllContainersStarted".into()),
+            message: Some("container exited with restart policy rule".into()),
+        },
+    };
+    Some(("AllContainersRestarting", verdict))
 }
 
 /// Conditions of a resize. They are true or absent.

@@ -1,7 +1,7 @@
 //! The status of one container.
 
 use super::HostInfo;
-use crate::pod::plan::{View, is_started, outcome, start_allowed_at};
+use crate::pod::plan::{View, is_started, outcome, restarts, start_allowed_at};
 use crate::pod::runtime_pod::{UNKNOWN_EXIT_CODE, exit_code, is_running};
 use crate::pod::spec::{self, ContainerKind, PodId};
 use crate::timestamps;
@@ -13,6 +13,9 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::time::Duration;
 use stdx::go_duration;
+
+/// Size of the termination messages of a Pod, of which each container has an equal share.
+const MAX_MESSAGES_BYTES: usize = 12 << 10;
 
 /// Reason and message for a container whose end the runtime does not know.
 const STATUS_UNKNOWN: (&str, &str) =
@@ -103,6 +106,9 @@ fn states(
         })
     };
     match &latest.state {
+        runtime::ContainerState::Running if view.state.post_start_hooks.contains(&latest.id) => {
+            (waiting(creating(view, kind), None), previous())
+        }
         runtime::ContainerState::Running => {
             let started_at = timestamps::from_nanos(latest.started_at);
             let running = Some(ContainerStateRunning { started_at });
@@ -128,7 +134,7 @@ fn restart_pending(
     if view.state.termination.is_some() || outcome(view).is_some() {
         return None;
     }
-    if !spec::should_restart(view.pod, kind, container, exit_code(latest)?) {
+    if !restarts(view, kind, container, latest) {
         return None;
     }
     let restart_at = start_allowed_at(view, container).filter(|at| *at > view.now);
@@ -136,6 +142,13 @@ fn restart_pending(
         && (failure.retry_at > view.now || restart_at.is_none())
     {
         return Some(waiting(failure.reason.as_str(), Some(failure.message.clone())));
+    }
+    // The API server lets no terminated container run again against its restart policy.
+    if restart_at.is_none() && view.runtime_pod.is_outdated(latest) {
+        return Some(waiting("RestartingAllContainers", None));
+    }
+    if restart_at.is_none() && view.state.replaced.contains(&latest.id) {
+        return Some(waiting(creating(view, kind), None));
     }
     let delay = restart_at?.duration_since(*view.state.exited_at.get(&latest.id)?);
     Some(waiting("CrashLoopBackOff", Some(crash_loop_message(view, container, delay))))
@@ -161,14 +174,8 @@ fn without_instance(view: View, kind: ContainerKind, container: &Container) -> C
         }
         let is_ending = view.state.termination.is_some() || outcome(view).is_some();
         if is_ending && state.running.is_some() {
-            let terminated = Some(ContainerStateTerminated {
-                exit_code: UNKNOWN_EXIT_CODE,
-                reason: Some(STATUS_UNKNOWN.0.into()),
-                message: Some(STATUS_UNKNOWN.1.into()),
-                ..ContainerStateTerminated::default()
-            });
             return ContainerStatus {
-                state: Some(ContainerState { terminated, ..ContainerState::default() }),
+                state: Some(not_located()),
                 ready: false,
                 started: Some(false),
                 user: None,
@@ -177,6 +184,7 @@ fn without_instance(view: View, kind: ContainerKind, container: &Container) -> C
         }
     }
     let state = match view.state.start_failures.get(&container.name) {
+        _ if view.state.is_released && was_due(view, kind, container) => not_located(),
         Some(failure) => waiting(failure.reason.as_str(), Some(failure.message.clone())),
         None => waiting(creating(view, kind), None),
     };
@@ -189,6 +197,28 @@ fn without_instance(view: View, kind: ContainerKind, container: &Container) -> C
         state: Some(state),
         ..ContainerStatus::default()
     }
+}
+
+fn not_located() -> ContainerState {
+    let terminated = Some(ContainerStateTerminated {
+        exit_code: UNKNOWN_EXIT_CODE,
+        reason: Some(STATUS_UNKNOWN.0.into()),
+        message: Some(STATUS_UNKNOWN.1.into()),
+        ..ContainerStateTerminated::default()
+    });
+    ContainerState { terminated, ..ContainerState::default() }
+}
+
+/// Whether the init containers before a container have succeeded. Upstream's `TerminatePod` leaves the others waiting.
+fn was_due(view: View, kind: ContainerKind, container: &Container) -> bool {
+    let all = spec::containers(view.pod);
+    let mut before = all
+        .iter()
+        .take_while(|(_, one)| one.name != container.name)
+        .filter(|(kind, _)| *kind == ContainerKind::Init);
+    kind != ContainerKind::Ephemeral
+        && before
+            .all(|(_, init)| view.runtime_pod.latest(&init.name).and_then(exit_code) == Some(0))
 }
 
 /// Waiting reason of a container before its creation.
@@ -233,14 +263,28 @@ fn terminated(
     };
     let runtime_message = if exit.lease_lost { LEASE_EXPIRED.1 } else { &exit.message };
     let own_message = view.state.termination_messages.get(&instance.id).map(String::as_str);
-    let message = [own_message.unwrap_or_default(), runtime_message]
-        .into_iter()
-        .find(|message| !message.is_empty());
+    let mut parts = vec![runtime_message, own_message.unwrap_or_default()];
+    parts.retain(|part| !part.is_empty());
+    let mut message = parts.join(": ");
+    let max_bytes = MAX_MESSAGES_BYTES / spec::containers(view.pod).len().max(1);
+    while message.len() > max_bytes {
+        message.pop();
+    }
+    // The file of the message goes with the volumes, so a new agent has only the status.
+    let reported = view.state.last_statuses.get(&instance.config.name).and_then(|last| {
+        last.state
+            .as_ref()?
+            .terminated
+            .as_ref()
+            .filter(|ended| ended.container_id == container_id)?
+            .message
+            .clone()
+    });
     ContainerStateTerminated {
         container_id,
         exit_code: exit.code,
         finished_at: timestamps::from_nanos(exit.finished_at),
-        message: message.map(str::to_owned),
+        message: reported.or((!message.is_empty()).then_some(message)),
         reason: Some(reason.into()),
         signal: None,
         // Upstream's value for a container that was never started.

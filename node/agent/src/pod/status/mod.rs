@@ -39,8 +39,12 @@ pub(crate) fn status(view: View, host: &HostInfo) -> PodStatus {
     let all = spec::containers(view.pod);
     let statuses = |kinds: &[ContainerKind]| {
         let chosen = all.iter().filter(|(kind, _)| kinds.contains(kind));
-        let statuses: Vec<_> =
+        let mut statuses: Vec<_> =
             chosen.map(|(kind, one)| containers::status(view, host, *kind, one)).collect();
+        // Upstream keeps the order of the spec only for init containers.
+        if !kinds.contains(&ContainerKind::Init) {
+            statuses.sort_by(|a, b| a.name.cmp(&b.name));
+        }
         (!statuses.is_empty()).then_some(statuses)
     };
     let inits = statuses(&[ContainerKind::Init, ContainerKind::Sidecar]);
@@ -123,7 +127,11 @@ fn active_phase(view: View) -> &'static str {
     let has_started = mains.all(|(_, container)| {
         let latest = view.runtime_pod.latest(&container.name);
         let last_status = view.state.last_statuses.get(&container.name);
-        latest.is_some_and(|latest| latest.state != runtime::ContainerState::Created)
+        let is_starting = |one: &runtime::Container| {
+            one.state == runtime::ContainerState::Created
+                || view.state.post_start_hooks.contains(&one.id)
+        };
+        latest.is_some_and(|latest| latest.config.attempt > 0 || !is_starting(latest))
             || last_status.is_some_and(|status| status.container_id.is_some())
     });
     if has_started { "Running" } else { "Pending" }

@@ -23,7 +23,7 @@ use super::spec;
 use super::status::{self, HostInfo};
 use super::status_writer::StatusWriter;
 use super::worker_state::{EVICTED, ProbeResults, TerminationCause, WorkerState};
-use super::{image_pull, lease_expiry, networking, resize};
+use super::{image_pull, lease_expiry, networking, resize, restart_all};
 use crate::ctx::Ctx;
 use crate::timestamps::{self, seconds};
 use crate::volume::{self, Volumes};
@@ -194,6 +194,11 @@ impl Worker {
         self.runtime_pod.refresh(&*self.ctx.runtime).await;
         lease_expiry::observe(&self.ctx, &self.handle, &mut self.runtime_pod, &mut self.state);
         self.state.observe(&self.runtime_pod, Instant::now());
+        if self.state.termination.is_none()
+            && restart_all::is_due(&self.pod, &self.runtime_pod, outcome(self.view()).is_some())
+        {
+            self.runtime_pod.round += 1;
+        }
     }
 
     fn apply_updates(&mut self, updates: Updates) {
@@ -206,6 +211,7 @@ impl Worker {
                 && self.runtime_pod.is_sandbox_ready()
                 && volume::uses_downward_api(&self.pod);
             self.status_writer.observe(&updates.pod);
+            self.state.retry_after_image_change(&self.pod, &updates.pod);
             self.pod = if resize::has_same_resources(&updates.pod, &self.pod) {
                 updates.pod.clone()
             } else {
@@ -246,6 +252,9 @@ impl Worker {
                 self.state.post_start_hooks.remove(&container_id);
                 let results = self.state.probes.entry(container_id).or_default();
                 results.post_start_hook_failed |= !succeeded;
+            }
+            TaskResult::PreStopHook { container_id } => {
+                self.state.pre_stop_hooks.insert(container_id, true);
             }
             TaskResult::ContainerStopped { container_id } => {
                 self.state.stopping.remove(&container_id);

@@ -33,6 +33,12 @@ impl Worker {
             Step::StopContainer { id, name, reason, deadline } => {
                 self.stop_container(id, &name, reason, deadline);
             }
+            Step::RunPreStopHook { id, name, deadline } => {
+                let stop =
+                    self.container_stop(id.clone(), &name, StopReason::PodTerminates, deadline);
+                self.state.pre_stop_hooks.insert(id, false);
+                stdx::task::spawn("pre-stop-hook", stop.run_hook_only().in_current_span());
+            }
             Step::RemoveContainer { id } => {
                 self.ctx.runtime.remove_container(&id).await?;
                 self.runtime_pod.containers.retain(|container| container.id != id);
@@ -189,7 +195,23 @@ impl Worker {
 
     /// Begins to stop a container.
     fn stop_container(&mut self, id: String, name: &str, reason: StopReason, deadline: Instant) {
-        let is_repeated = self.state.stopping.insert(id.clone(), deadline).is_some();
+        let stop = self.container_stop(id.clone(), name, reason, deadline);
+        if stop.restarts {
+            self.state.replaced.insert(id.clone());
+        }
+        self.state.stopping.insert(id, deadline);
+        stdx::task::spawn("stop-container", stop.run().in_current_span());
+    }
+
+    fn container_stop(
+        &self,
+        id: String,
+        name: &str,
+        reason: StopReason,
+        deadline: Instant,
+    ) -> ContainerStop {
+        let is_repeated =
+            self.state.stopping.contains_key(&id) || self.state.pre_stop_hooks.contains_key(&id);
         let (kind, container) = match spec::container(&self.pod, name) {
             Some((kind, container)) => (kind, container.into_owned()),
             None => {
@@ -199,9 +221,14 @@ impl Worker {
         };
         // Only hooks over the network need the address.
         let ip = probe::target_ip(&self.ctx, self.view()).unwrap_or(self.ctx.config.node_ip);
-        let restarts = reason != StopReason::PodTerminates
-            && spec::should_restart(&self.pod, kind, &container, UNKNOWN_EXIT_CODE);
-        let stop = ContainerStop {
+        let restarts = match reason {
+            StopReason::ImageChanged | StopReason::Resized => true,
+            StopReason::LivenessProbeFailed | StopReason::StartupProbeFailed => {
+                spec::should_restart(&self.pod, kind, &container, UNKNOWN_EXIT_CODE)
+            }
+            _ => false,
+        };
+        ContainerStop {
             ctx: self.ctx.clone(),
             handle: self.handle.clone(),
             target: Target { id, ip, container },
@@ -210,8 +237,7 @@ impl Worker {
             restarts,
             deadline,
             is_repeated,
-        };
-        stdx::task::spawn("stop-container", stop.run().in_current_span());
+        }
     }
 
     /// Allocates the desired resources, if the node has them.
