@@ -11,6 +11,8 @@
 
 pub mod apparmor;
 pub mod cgroup;
+#[cfg(test)]
+mod contract;
 pub mod cri;
 pub mod disk_usage;
 pub mod engine;

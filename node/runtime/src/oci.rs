@@ -11,6 +11,7 @@ mod exec;
 mod images;
 mod monitor;
 mod pause;
+mod rootfs;
 mod sandbox;
 mod seccomp;
 mod spec;
@@ -403,7 +404,7 @@ impl Containers for Oci {
 
     async fn writable_layer_usage(&self, id: &str) -> Result<DiskUsage> {
         self.0.entry(id)?;
-        let layer = self.0.dir(id).join(create::WRITABLE_LAYER);
+        let layer = self.0.dir(id).join(rootfs::WRITABLE_LAYER);
         blocking("the measurement", move || Ok(disk_usage::measure(&layer))).await
     }
 

@@ -1,5 +1,6 @@
 //! Creates a container: overlay mount of its image, OCI spec, shim.
 
+use super::rootfs::overlay;
 use super::spec::{self, SpecInput};
 use super::{Inner, new_id, users};
 use crate::error::Doing;
@@ -8,10 +9,8 @@ use crate::{
     Container, ContainerConfig, ContainerState, Error, Exit, Mount, NamespaceMode, Resources,
     Result, Sandbox, apparmor, cgroup, image, mounts, signal,
 };
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -22,10 +21,6 @@ const SHIM_START_TIMEOUT: Duration = Duration::from_secs(90);
 const PORT_FORWARD_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Exit code of a container whose process could not be created.
 pub(crate) const CREATE_FAILED_EXIT_CODE: i32 = 128;
-/// Directory of a container's writable layer (`upperdir` of the overlay mount).
-pub(super) const WRITABLE_LAYER: &str = "upper";
-/// Maximum length of mount options: the kernel accepts one page.
-const MAX_MOUNT_OPTIONS_BYTES: usize = 4095;
 
 impl Inner {
     /// Creates a container. On a failure nothing is left, with one exception: an error of the OCI
@@ -75,6 +70,7 @@ impl Inner {
             image: &record.config,
             sandbox,
             namespaces: &self.namespaces(&sandbox.id),
+            target_pid: self.target_pid(sandbox, &config)?,
             rootfs: &rootfs,
             user: &user,
             cgroup: &cgroup,
@@ -103,6 +99,18 @@ impl Inner {
         // forever.
         write_record(dir, &container)?;
         Ok(container)
+    }
+
+    /// The main process of a container's `pid_target`, with the checks of containerd's `validateTargetContainer`.
+    fn target_pid(&self, sandbox: &Sandbox, config: &ContainerConfig) -> Result<Option<i32>> {
+        let Some(id) = &config.pid_target else { return Ok(None) };
+        let target = self.entry(id)?.container;
+        if target.sandbox != sandbox.id || target.state != ContainerState::Running {
+            return Err(Error::Invalid(format!(
+                "target container {id} is not running in this pod"
+            )));
+        }
+        Ok(target.pid)
     }
 
     async fn check_recursive_read_only(&self, config: &ContainerConfig) -> Result<()> {
@@ -262,52 +270,6 @@ fn record_create_failure(
     write_json(&dir.join(EXIT_FILE), &exit)?;
     container.state = ContainerState::Exited(exit);
     Ok(container)
-}
-
-/// Mounts an image's layers with a writable layer on top.
-fn overlay(dir: &Path, rootfs: &Path, lower: &[PathBuf]) -> Result<()> {
-    let (upper, work) = (dir.join(WRITABLE_LAYER), dir.join("work"));
-    for dir in [&upper, &work, &rootfs.to_owned()] {
-        fs::create_dir_all(dir).doing(|| format!("create {}", dir.display()))?;
-    }
-    let empty = dir.join("empty");
-    let lower = match lower {
-        [] => {
-            fs::create_dir_all(&empty).doing(|| format!("create {}", empty.display()))?;
-            vec![empty]
-        }
-        dirs => dirs.to_vec(),
-    };
-    // Relative names, so that as many layers as possible fit into the options.
-    let layers = lower[0].parent().unwrap_or(Path::new("/"));
-    let names: Vec<String> =
-        lower.iter().map(|dir| escape(dir.strip_prefix(layers).unwrap_or(dir))).collect();
-    let options = format!(
-        "lowerdir={},upperdir={},workdir={}",
-        names.join(":"),
-        escape(&upper),
-        escape(&work)
-    );
-    if options.len() > MAX_MOUNT_OPTIONS_BYTES {
-        let reason = format!("image has {} layers, too many for one mount", lower.len());
-        return Err(Error::Invalid(reason));
-    }
-    let mount_here = || -> std::io::Result<()> {
-        // From here on this thread has its own working directory.
-        unshare(CloneFlags::CLONE_FS)?;
-        std::env::set_current_dir(layers)?;
-        let (kind, flags) = (Some("overlay"), MsFlags::empty());
-        Ok(mount(kind, rootfs, kind, flags, Some(options.as_str()))?)
-    };
-    let mounted = std::thread::scope(|scope| scope.spawn(mount_here).join());
-    let mounted = mounted.unwrap_or_else(|_| Err(std::io::Error::other("the thread panicked")));
-    mounted.doing(|| format!("mount the image at {}", rootfs.display()))
-}
-
-/// Escapes a path for mount options, where colons and commas are separators.
-fn escape(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    text.replace('\\', "\\\\").replace(':', "\\:").replace(',', "\\,")
 }
 
 /// Deletes a container's directory.

@@ -1,76 +1,19 @@
 //! The OCI spec of a container (`config.json`).
 
+mod capabilities;
+mod devices;
+mod mounts;
+mod resources;
+
+pub(super) use resources::resources_object;
+
 use super::seccomp;
 use super::users::User;
-use crate::cgroup::cpu_weight;
 use crate::image::RunConfig;
-use crate::{ContainerConfig, Mount, NamespaceMode, Resources, Sandbox, Seccomp, open_files};
-use serde_json::{Map, Value, json};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use crate::{ContainerConfig, NamespaceMode, Sandbox, Seccomp, open_files};
+use devices::{device_object, host_devices};
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-
-/// Capabilities of a container by default.
-const DEFAULT_CAPABILITIES: &[&str] = &[
-    "AUDIT_WRITE",
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "MKNOD",
-    "NET_BIND_SERVICE",
-    "NET_RAW",
-    "SETFCAP",
-    "SETGID",
-    "SETPCAP",
-    "SETUID",
-    "SYS_CHROOT",
-];
-
-/// All capabilities, in the order of their bit numbers.
-const ALL_CAPABILITIES: &[&str] = &[
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "DAC_READ_SEARCH",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "SETGID",
-    "SETUID",
-    "SETPCAP",
-    "LINUX_IMMUTABLE",
-    "NET_BIND_SERVICE",
-    "NET_BROADCAST",
-    "NET_ADMIN",
-    "NET_RAW",
-    "IPC_LOCK",
-    "IPC_OWNER",
-    "SYS_MODULE",
-    "SYS_RAWIO",
-    "SYS_CHROOT",
-    "SYS_PTRACE",
-    "SYS_PACCT",
-    "SYS_ADMIN",
-    "SYS_BOOT",
-    "SYS_NICE",
-    "SYS_RESOURCE",
-    "SYS_TIME",
-    "SYS_TTY_CONFIG",
-    "MKNOD",
-    "LEASE",
-    "AUDIT_WRITE",
-    "AUDIT_CONTROL",
-    "SETFCAP",
-    "MAC_OVERRIDE",
-    "MAC_ADMIN",
-    "SYSLOG",
-    "WAKE_ALARM",
-    "BLOCK_SUSPEND",
-    "AUDIT_READ",
-    "PERFMON",
-    "BPF",
-    "CHECKPOINT_RESTORE",
-];
 
 /// Paths that are hidden in containers.
 const MASKED_PATHS: &[&str] = &[
@@ -102,6 +45,8 @@ pub(super) struct SpecInput<'a> {
     pub(super) sandbox: &'a Sandbox,
     /// Directory of the sandbox's pinned namespaces.
     pub(super) namespaces: &'a Path,
+    /// Process whose process namespace the container joins.
+    pub(super) target_pid: Option<i32>,
     pub(super) rootfs: &'a Path,
     pub(super) user: &'a User,
     pub(super) cgroup: &'a str,
@@ -134,7 +79,7 @@ impl SpecInput<'_> {
             "ociVersion": "1.0.2",
             "process": self.process(),
             "root": {"path": self.rootfs, "readonly": security.read_only_root},
-            "mounts": self.mounts(),
+            "mounts": mounts::all(self.config, self.sandbox, self.namespaces),
             "linux": linux,
         })
     }
@@ -181,6 +126,8 @@ impl SpecInput<'_> {
         }
         if !self.sandbox.config.hostname.is_empty() {
             lines.push(format!("HOSTNAME={}", self.sandbox.config.hostname));
+        } else if let Ok(name) = nix::unistd::gethostname() {
+            lines.push(format!("HOSTNAME={}", name.display()));
         }
         lines.extend(self.image.env.iter().flatten().cloned());
         lines.extend(self.config.env.iter().map(|(name, value)| format!("{name}={value}")));
@@ -197,7 +144,7 @@ impl SpecInput<'_> {
 
     /// The `capabilities` object. Inheritable and ambient sets stay empty.
     fn capabilities(&self) -> Value {
-        let names = self.capability_names();
+        let names = capabilities::names(&self.config.security);
         let names: Vec<String> = names.into_iter().map(|name| format!("CAP_{name}")).collect();
         json!({"bounding": names, "effective": names, "permitted": names})
     }
@@ -207,32 +154,11 @@ impl SpecInput<'_> {
         match &security.seccomp {
             _ if security.privileged => None,
             Seccomp::Unconfined => None,
-            Seccomp::RuntimeDefault => Some(seccomp::default_profile(&self.capability_names())),
+            Seccomp::RuntimeDefault => {
+                Some(seccomp::default_profile(&capabilities::names(&self.config.security)))
+            }
             Seccomp::Profile(profile) => Some(profile.clone()),
         }
-    }
-
-    /// Capabilities of the container, without `CAP_`. As in containerd, names have any case, `ALL`
-    /// is applied before single names, and dropping after adding.
-    fn capability_names(&self) -> Vec<String> {
-        let security = &self.config.security;
-        let plain = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
-        let add: Vec<String> = security.add_capabilities.iter().map(plain).collect();
-        let drop: Vec<String> = security.drop_capabilities.iter().map(plain).collect();
-        let all = |list: &[String]| list.iter().any(|name| name == "ALL");
-        if security.privileged {
-            return own_capabilities();
-        }
-        let mut names: Vec<String> = match (all(&add), all(&drop)) {
-            (_, true) => Vec::new(),
-            (true, false) => own_capabilities(),
-            (false, false) => DEFAULT_CAPABILITIES.iter().map(|name| (*name).to_owned()).collect(),
-        };
-        names.extend(add.into_iter().filter(|name| name != "ALL"));
-        names.retain(|name| !drop.contains(name));
-        names.sort();
-        names.dedup();
-        names
     }
 
     /// Propagation of the root. A shared mount below a slave would not propagate to the node.
@@ -247,7 +173,10 @@ impl SpecInput<'_> {
         let mut namespaces = vec![json!({"type": "mount"})];
         match (config.pid, config.share_processes) {
             (NamespaceMode::Node, _) => {}
-            (NamespaceMode::Pod, false) => namespaces.push(json!({"type": "pid"})),
+            (NamespaceMode::Pod, false) => namespaces.push(match self.target_pid {
+                Some(pid) => json!({"type": "pid", "path": format!("/proc/{pid}/ns/pid")}),
+                None => json!({"type": "pid"}),
+            }),
             (NamespaceMode::Pod, true) => {
                 let path = self.namespaces.join(super::pause::NAMESPACE_FILE);
                 namespaces.push(json!({"type": "pid", "path": path}));
@@ -262,44 +191,11 @@ impl SpecInput<'_> {
                 namespaces.push(json!({"type": "network", "path": netns}));
             }
         }
-        if self.v2 {
+        // As in containerd, a privileged container sees the cgroups of the node.
+        if self.v2 && !self.config.security.privileged {
             namespaces.push(json!({"type": "cgroup"}));
         }
         namespaces
-    }
-
-    /// Mounts: kernel file systems, then those of the pod, sorted by depth.
-    fn mounts(&self) -> Vec<Value> {
-        let access = if self.config.security.privileged { "rw" } else { "ro" };
-        let plain = |target: &str, kind: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": kind, "options": options});
-        let mut mounts = vec![
-            plain("/proc", "proc", &["nosuid", "noexec", "nodev"]),
-            plain("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
-            plain(
-                "/dev/pts",
-                "devpts",
-                &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
-            ),
-            plain("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
-            plain("/sys", "sysfs", &["nosuid", "noexec", "nodev", access]),
-            plain("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
-        ];
-        let shm = match self.sandbox.config.ipc {
-            NamespaceMode::Pod => self.namespaces.join("shm"),
-            NamespaceMode::Node => PathBuf::from("/dev/shm"),
-        };
-        mounts.push(json!({
-            "destination": "/dev/shm", "type": "bind", "source": shm,
-            "options": ["rbind", "nosuid", "nodev", "noexec", "rw"],
-        }));
-        let mut wanted: Vec<&Mount> = self.config.mounts.iter().collect();
-        wanted.sort_by_key(|mount| mount.target.components().count());
-        for mount in wanted {
-            // A mount of the pod replaces the default mount at the same path.
-            mounts.retain(|other| other["destination"] != json!(mount.target));
-            mounts.push(mount_object(mount));
-        }
-        mounts
     }
 
     /// Devices of the pod.
@@ -332,19 +228,10 @@ fn masked_paths() -> Vec<PathBuf> {
     MASKED_PATHS.iter().map(PathBuf::from).chain(counters).collect()
 }
 
-/// Capabilities that this process may grant: its own bounding set.
-fn own_capabilities() -> Vec<String> {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("CapBnd:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(u64::MAX);
-    let has = |bit: usize| mask & (1 << bit) != 0;
-    let names = ALL_CAPABILITIES.iter().enumerate();
-    names.filter(|(bit, _)| has(*bit)).map(|(_, name)| (*name).to_owned()).collect()
-}
-
 /// The command line: entrypoint and arguments of the image, or their replacements.
 pub(super) fn command(config: &ContainerConfig, image: &RunConfig) -> Vec<String> {
-    let entrypoint = image.entrypoint.clone().unwrap_or_default();
+    // `ENTRYPOINT [""]` clears that of the base image.
+    let entrypoint = image.entrypoint.clone().filter(|words| *words != [""]).unwrap_or_default();
     let arguments = image.cmd.clone().unwrap_or_default();
     let (mut words, rest) = match (config.command.is_empty(), config.args.is_empty()) {
         (false, _) => (config.command.clone(), config.args.clone()),
@@ -353,96 +240,4 @@ pub(super) fn command(config: &ContainerConfig, image: &RunConfig) -> Vec<String
     };
     words.extend(rest);
     words
-}
-
-/// Resource limits as an OCI `resources` object, whose fields follow cgroup version 1.
-pub(super) fn resources_object(resources: &Resources, v2: bool) -> Value {
-    let (mut cpu, mut unified) = (Map::new(), Map::new());
-    if resources.cpu_shares > 0 {
-        cpu.insert("shares".into(), json!(resources.cpu_shares));
-        if v2 {
-            // Older runtimes use another formula for the conversion.
-            let weight = cpu_weight(resources.cpu_shares).to_string();
-            unified.insert("cpu.weight".into(), json!(weight));
-        }
-    }
-    if resources.cpu_quota > 0 {
-        cpu.insert("quota".into(), json!(resources.cpu_quota));
-        cpu.insert("period".into(), json!(resources.cpu_period));
-    }
-    if !resources.cpuset.is_empty() {
-        cpu.insert("cpus".into(), json!(resources.cpuset));
-    }
-    let mut limits = json!({"cpu": cpu});
-    if resources.memory_bytes > 0 {
-        limits["memory"] = json!({"limit": resources.memory_bytes});
-        if v2 {
-            unified.insert("memory.oom.group".into(), json!("1"));
-        }
-    }
-    if resources.pids > 0 {
-        limits["pids"] = json!({"limit": resources.pids});
-    }
-    if !unified.is_empty() {
-        limits["unified"] = unified.into();
-    }
-    limits
-}
-
-/// A mount of the pod in the OCI format.
-fn mount_object(mount: &Mount) -> Value {
-    let access = if mount.read_only { "ro" } else { "rw" };
-    let mut options: Vec<&str> = mount.options.iter().map(String::as_str).collect();
-    options.push(access);
-    match &mount.source {
-        None => json!({
-            "destination": mount.target, "type": "tmpfs", "source": "tmpfs", "options": options,
-        }),
-        Some(source) => {
-            options.push("rbind");
-            options.push(match mount.propagation.as_str() {
-                "HostToContainer" => "rslave",
-                "Bidirectional" => "rshared",
-                _ => "rprivate",
-            });
-            json!({
-                "destination": mount.target, "type": "bind", "source": source, "options": options,
-            })
-        }
-    }
-}
-
-/// A device node in the OCI format; `None` if `source` is no device.
-fn device_object(source: &Path, target: &Path) -> Option<Value> {
-    let meta = std::fs::metadata(source).ok()?;
-    let kind = match meta.file_type() {
-        kind if kind.is_char_device() => "c",
-        kind if kind.is_block_device() => "b",
-        _ => return None,
-    };
-    Some(json!({
-        "path": target, "type": kind,
-        "major": nix::sys::stat::major(meta.rdev()),
-        "minor": nix::sys::stat::minor(meta.rdev()),
-        "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid(),
-    }))
-}
-
-/// All devices of the machine, for privileged containers.
-fn host_devices() -> Value {
-    let mut devices = Vec::new();
-    let mut dirs = vec![PathBuf::from("/dev")];
-    while let Some(dir) = dirs.pop() {
-        for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
-            let path = entry.path();
-            let Ok(kind) = entry.file_type() else { continue };
-            let own = ["/dev/pts", "/dev/shm", "/dev/mqueue", "/dev/fd"];
-            if kind.is_dir() && !own.iter().any(|own| path == Path::new(own)) {
-                dirs.push(path);
-            } else if path != Path::new("/dev/console") && !kind.is_symlink() {
-                devices.extend(device_object(&path, &path));
-            }
-        }
-    }
-    devices.into()
 }

@@ -1,6 +1,15 @@
 //! Simulated containers: life cycle and configured behaviour.
 
 use super::*;
+use crate::contract;
+
+contract::tests!(with_node, life_cycle);
+
+async fn with_node(scenario: impl AsyncFnOnce(&contract::Node)) {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new("simulated", dir.path());
+    scenario(&contract::Node::without_image("simulated", config, dir.path())).await;
+}
 
 fn driver() -> Simulated {
     Simulated::new(Config::new("simulated", Path::new("/nonexistent")))
@@ -66,16 +75,6 @@ async fn start_and_exit_of_a_container_are_sent_as_events() {
     assert!(matches!(events.recv().await.unwrap(), Event::Started { .. }));
     assert_eq!(driver.container(&id).unwrap().state, ContainerState::Running);
     assert!(matches!(events.recv().await.unwrap(), Event::Exited { exit, .. } if exit.code == 2));
-}
-
-#[tokio::test]
-async fn removing_a_sandbox_removes_its_containers() {
-    let driver = driver();
-    let sandbox = driver.run_pod_sandbox(SandboxConfig::default()).await.unwrap();
-    let id = driver.create_container(&sandbox.id, container("nginx", &[])).await.unwrap();
-    driver.start_container(&id).await.unwrap();
-    driver.remove_pod_sandbox(&sandbox.id).await.unwrap();
-    assert!(driver.list_containers().await.unwrap().is_empty());
 }
 
 #[tokio::test]

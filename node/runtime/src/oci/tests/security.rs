@@ -5,25 +5,6 @@ use crate::image::tests::{Item, docker_archive, tar_of};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-/// Runs a container, which has to succeed.
-async fn succeeds(node: &Node, config: ContainerConfig) {
-    let id = node.start(&node.sandbox().await, config).await;
-    assert_eq!(node.exit(&id).await.code, 0, "{:?}", node.log());
-}
-
-#[tokio::test]
-async fn capabilities_have_any_case_and_dropping_wins() {
-    requirements::require!(Containers);
-    let node = Node::new("capabilities").await;
-    for (add, drop, mask) in [("net_admin", "all", 0x1000), ("ALL KILL CHOWN", "ALL cap_kill", 1)] {
-        let mut config = node.shell(&format!("grep CapEff:.{mask:016x} /proc/self/status"));
-        config.security.add_capabilities = add.split(' ').map(str::to_owned).collect();
-        config.security.drop_capabilities = drop.split(' ').map(str::to_owned).collect();
-        succeeds(&node, config).await;
-    }
-    node.cleanup().await;
-}
-
 #[tokio::test]
 async fn a_container_without_its_apparmor_profile_is_not_created() {
     requirements::require!(Containers);
@@ -47,7 +28,7 @@ async fn existing_directories_are_closed_and_any_user_runs_containers() {
     assert_eq!(dirs.map(|dir| dir.metadata().unwrap().permissions().mode() & 0o777), [0o700; 3]);
     let mut config = node.shell("ls / && touch /dev/shm/a");
     config.security.run_as.uid = Some(1000);
-    succeeds(&node, config).await;
+    node.succeeds(config).await;
     node.cleanup().await;
 }
 
@@ -60,7 +41,7 @@ async fn a_container_gets_and_keeps_the_checked_image_after_its_tag_has_moved() 
     docker_archive(&archive, DEMO, &[tar_of(&[Item::File("no-shell", "")])], None);
     node.runtime.import_image(&archive).await.unwrap();
     let image_id = Some(checked.clone());
-    succeeds(&node, ContainerConfig { image_id, ..node.shell("true") }).await;
+    node.succeeds(ContainerConfig { image_id, ..node.shell("true") }).await;
     let error = node.runtime.remove_image(&checked).await.unwrap_err().to_string();
     assert!(error.contains("in use"), "{error}");
     node.runtime.remove_image(DEMO).await.unwrap();
