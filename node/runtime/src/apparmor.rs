@@ -38,6 +38,22 @@ pub fn is_enabled() -> bool {
     enabled.is_ok_and(|text| text.starts_with(b"Y")) && Path::new(PROFILES).exists()
 }
 
+/// The profile of a container that names none. As in containerd, it is the default one wherever that can be loaded.
+pub fn implicit_profile() -> AppArmor {
+    let is_nested = std::env::var_os("container").is_some_and(|name| !name.is_empty());
+    if is_enabled() && parser().is_some() && !is_nested {
+        AppArmor::RuntimeDefault
+    } else {
+        AppArmor::Unconfined
+    }
+}
+
+fn parser() -> Option<&'static str> {
+    ["/sbin/apparmor_parser", "/usr/sbin/apparmor_parser"]
+        .into_iter()
+        .find(|path| Path::new(path).exists())
+}
+
 /// Name of a container's profile. As in containerd, the default of a privileged one is none.
 pub(crate) fn profile_name(security: &SecurityContext) -> Option<&str> {
     match &security.apparmor {
@@ -54,6 +70,9 @@ pub(crate) async fn prepare(security: &SecurityContext, dir: &Path) -> Result<()
     if !is_enabled() {
         return Err(Error::Unsupported(NOT_ENABLED.into()));
     }
+    // Containers that start together compile the profile once.
+    static LOADING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _loading = LOADING.lock().await;
     let loaded = fs::read_to_string(PROFILES).doing(|| format!("read {PROFILES}"))?;
     if loaded.lines().filter_map(|line| line.rsplit_once(" (")).any(|(one, _)| one == name) {
         return Ok(());
@@ -63,7 +82,7 @@ pub(crate) async fn prepare(security: &SecurityContext, dir: &Path) -> Result<()
     }
     let file = dir.join("apparmor.profile");
     fs::write(&file, DEFAULT_PROFILE).doing(|| format!("write {}", file.display()))?;
-    let mut parser = Command::new("apparmor_parser");
+    let mut parser = Command::new(parser().unwrap_or("apparmor_parser"));
     let output = parser.args(["--replace", "--skip-cache"]).arg(&file).output().await;
     let output = output.doing(|| "run apparmor_parser of the package apparmor".into())?;
     if output.status.success() {

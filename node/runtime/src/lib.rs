@@ -34,6 +34,7 @@ pub mod stats;
 mod testing;
 mod traits;
 pub mod types;
+pub mod user_namespace;
 
 pub use disk_usage::DiskUsage;
 pub use error::Error;

@@ -8,6 +8,9 @@ mod cleanup;
 pub(crate) mod cli;
 mod create;
 mod exec;
+mod gvisor;
+mod handlers;
+pub(crate) mod id_mapping;
 mod images;
 mod monitor;
 mod pause;
@@ -22,9 +25,12 @@ mod users;
 
 pub use cleanup::cleanup;
 pub(crate) use create::CREATE_FAILED_EXIT_CODE;
+pub use handlers::is_kernel_at_least;
 
 use crate::error::Doing;
-use crate::shim::{EXIT_FILE, PROCESS_FILE, ProcessRecord, client, protocol::Request};
+use crate::shim::{
+    EXIT_FILE, PROCESS_FILE, ProcessRecord, SETTINGS_FILE, Settings, client, protocol::Request,
+};
 use crate::{
     Config, Container, ContainerConfig, ContainerState, Containers, DiskUsage, Duplex, Error,
     Event, Exec, Exit, Features, Image, NodeStats, Resources, Result, Runtime, Sandbox,
@@ -50,7 +56,7 @@ struct Oci(Arc<Inner>);
 /// State shared by the driver and its tasks.
 pub(crate) struct Inner {
     config: Config,
-    cli: Cli,
+    handlers: handlers::Handlers,
     cgroups: cgroup::Hierarchy,
     images: Arc<image::Store>,
     /// Shared while a container is created, exclusive while an image is removed.
@@ -77,7 +83,8 @@ pub(crate) fn open(config: Config) -> Result<Arc<dyn Runtime>> {
         let reason = "the oci runtime needs root; run as root or use --runtime simulated";
         return Err(Error::Unsupported(reason.into()));
     }
-    let program = find_runtime(&config.runtime)?;
+    let root = config.state_dir.join("oci");
+    let handlers = handlers::Handlers::find(&config, &root)?;
     // They hold the environment, the files and the shared memory of containers.
     for dir in [&config.data_dir, &config.state_dir] {
         stdx::file::create_private_dir(dir).doing(|| format!("create {}", dir.display()))?;
@@ -86,10 +93,9 @@ pub(crate) fn open(config: Config) -> Result<Arc<dyn Runtime>> {
         let dir = config.data_dir.join(dir);
         fs::create_dir_all(&dir).doing(|| format!("create {}", dir.display()))?;
     }
-    let root = config.state_dir.join("oci");
     fs::create_dir_all(&root).doing(|| format!("create {}", root.display()))?;
     let inner = Arc::new(Inner {
-        cli: Cli::new(&program, &root),
+        handlers,
         cgroups: cgroup::Hierarchy::detect().doing(|| "find cgroups".into())?,
         images: Arc::new(image::Store::open(&config.images())?),
         image_removal: tokio::sync::RwLock::default(),
@@ -104,25 +110,6 @@ pub(crate) fn open(config: Config) -> Result<Arc<dyn Runtime>> {
     Ok(Arc::new(Oci(inner)))
 }
 
-/// Finds the OCI runtime's binary by name or path.
-fn find_runtime(program: &Path) -> Result<PathBuf> {
-    if program.components().count() > 1 {
-        let found = program.is_file().then(|| program.to_owned());
-        return found
-            .ok_or_else(|| Error::Unsupported(format!("no OCI runtime at {}", program.display())));
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let usual = ["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from);
-    let mut dirs = std::env::split_paths(&path).chain(usual);
-    dirs.find_map(|dir| Some(dir.join(program)).filter(|path| path.is_file())).ok_or_else(|| {
-        Error::Unsupported(format!(
-            "no OCI runtime {:?} on this machine; \
-             install it (Debian: apt install runc) or use --runtime simulated",
-            program.display()
-        ))
-    })
-}
-
 fn new_id() -> String {
     hex::encode(rand::random::<[u8; 16]>())
 }
@@ -130,6 +117,12 @@ fn new_id() -> String {
 impl Inner {
     fn dir(&self, id: &str) -> PathBuf {
         self.config.data_dir.join("containers").join(id)
+    }
+
+    /// The runtime that a container was created with, whatever its handler means by now.
+    fn cli(&self, id: &str) -> Cli {
+        let settings = read_json::<Settings>(&self.dir(id).join(SETTINGS_FILE));
+        settings.map_or_else(|| self.handlers.default_cli().clone(), |settings| settings.cli())
     }
 
     /// Path of the file with the node's lease.
@@ -231,15 +224,22 @@ fn read_record<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>>
 #[async_trait]
 impl Runtime for Oci {
     async fn version(&self) -> Result<Version> {
-        let text = self.0.cli.version().await.doing(|| "get the version of the runtime".into())?;
-        let mut words = text.split_whitespace();
-        let name = words.next().unwrap_or("oci").to_owned();
-        let version = words.find(|word| word.starts_with(|first: char| first.is_ascii_digit()));
-        Ok(Version { name, version: version.unwrap_or("unknown").to_owned() })
+        self.0.handlers.probe_all().await;
+        Ok(self.0.handlers.get("").await?.version.clone())
+    }
+
+    async fn check_ready(&self) -> Result<()> {
+        let program = &self.0.handlers.default_cli().program;
+        program.metadata().map(drop).doing(|| format!("find the OCI runtime {}", program.display()))
     }
 
     fn features(&self) -> Features {
-        Features { self_fencing: true, ..Features::default() }
+        Features {
+            self_fencing: true,
+            strict_groups: true,
+            handlers: self.0.handlers.features(),
+            ..Features::default()
+        }
     }
 
     async fn set_lease(&self, term: lease::Term) -> Result<()> {
@@ -253,6 +253,10 @@ impl Runtime for Oci {
 
 #[async_trait]
 impl Containers for Oci {
+    async fn create_owned_netns(&self, netns: &Path, ids: crate::IdRange) -> Result<()> {
+        self.0.create_owned_netns(netns, ids).await
+    }
+
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox> {
         self.0.create_sandbox(config).await
     }
@@ -301,8 +305,7 @@ impl Containers for Oci {
         }
         let dir = self.0.dir(id);
         if let Err(error) = client::call(&dir, id, &Request::Start).await {
-            // A container with a terminal is created only now; its shim records the failure as its
-            // exit.
+            // The shim records the failure as the exit of the container.
             Inner::wait_for_exit(&entry, SHIM_EXIT_TIMEOUT).await;
             return Err(create_error(&self.0.entry(id)?.container).unwrap_or(error));
         }
@@ -316,7 +319,7 @@ impl Containers for Oci {
             return Ok(());
         }
         if entry.container.state == ContainerState::Unknown {
-            return self.0.cli.delete(id).await.doing(|| format!("delete container {id}"));
+            return self.0.cli(id).delete(id).await.doing(|| format!("delete container {id}"));
         }
         let dir = self.0.dir(id);
         if !grace.is_zero() && entry.container.state == ContainerState::Running {
@@ -345,7 +348,7 @@ impl Containers for Oci {
                 error,
                 "shim not available, killing the container with the OCI runtime"
             );
-            self.0.cli.delete(id).await.doing(|| format!("delete container {id}"))?;
+            self.0.cli(id).delete(id).await.doing(|| format!("delete container {id}"))?;
         }
         if Inner::wait_for_exit(&entry, KILL_TIMEOUT).await {
             Ok(())
@@ -366,11 +369,13 @@ impl Containers for Oci {
         let shim_exited = shim_exited.wait_for(|exited| *exited);
         // After a timeout the container is deleted without the shim.
         let _ = tokio::time::timeout(SHIM_EXIT_TIMEOUT, shim_exited).await;
-        if self.0.config.state_dir.join("oci").join(id).exists() {
-            self.0.cli.delete(id).await.doing(|| format!("delete container {id}"))?;
+        if self.0.cli(id).has_state(id) {
+            self.0.cli(id).delete(id).await.doing(|| format!("delete container {id}"))?;
         }
         self.0.containers.lock().remove(id);
-        create::remove_dir(&self.0.dir(id));
+        // Unmounting an overlay syncs the disk below it.
+        let dir = self.0.dir(id);
+        let _ = tokio::task::spawn_blocking(move || create::remove_dir(&dir)).await;
         if let Ok(sandbox) = self.0.sandbox(&entry.container.sandbox) {
             let pod = self.0.pod_cgroup(&sandbox.config);
             self.0.cgroups.remove_empty(&format!("{pod}/{id}"));

@@ -8,13 +8,14 @@
 //! container is bound to the node's lease, its shim stops it when the lease expires
 //! (`lease_watchdog.rs`), even if the agent is dead.
 //!
-//! Order of events: the agent writes `shim.json` and the bundle to DIR; the shim creates the
-//! container and reports that with one line on standard output; a `Start` request on the socket
-//! starts the container; after its exit the log is completed first, then `exit.json` is written,
+//! Order of events: the agent writes `shim.json` and the bundle to DIR; the shim opens its
+//! socket and reports that with one line on standard output; a `Start` request on the socket
+//! runs the OCI runtime; after its exit the log is completed first, then `exit.json` is written,
 //! then clients are notified.
 
 pub mod client;
 mod container;
+mod launch;
 mod lease_watchdog;
 mod life_cycle;
 mod output;
@@ -23,7 +24,8 @@ pub mod protocol;
 pub mod pty;
 mod server;
 
-use crate::lease;
+use crate::oci::{cli::Cli, id_mapping::StagedMounts};
+use crate::{lease, user_namespace};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -35,6 +37,15 @@ pub struct Settings {
     pub id: String,
     /// Binary of the OCI runtime.
     pub runtime: PathBuf,
+    /// Arguments of the OCI runtime before those of the shim.
+    #[serde(default)]
+    pub runtime_args: Vec<String>,
+    /// Whether the OCI runtime is runsc.
+    #[serde(default)]
+    pub is_gvisor: bool,
+    /// Mounts of a container in a user namespace.
+    #[serde(default)]
+    pub staged_mounts: Option<StagedMounts>,
     /// State directory of the OCI runtime.
     pub runtime_root: PathBuf,
     /// Directory that contains `config.json`.
@@ -58,6 +69,17 @@ pub struct Settings {
     /// File of the node's lease, and the binding to it.
     #[serde(default)]
     pub lease: Option<(PathBuf, lease::Bound)>,
+}
+
+impl Settings {
+    pub(crate) fn cli(&self) -> Cli {
+        Cli {
+            program: self.runtime.clone(),
+            args: self.runtime_args.clone(),
+            root: self.runtime_root.clone(),
+            is_gvisor: self.is_gvisor,
+        }
+    }
 }
 
 /// Process of the container; file `state.json` in the shim's directory.
@@ -88,7 +110,11 @@ pub(crate) const PAUSE_ARGUMENT: &str = "--pause";
 
 /// Runs the subcommand `shim` with the arguments after it. Returns the exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> i32 {
-    let mut args = args.into_iter();
+    let mut args = args.into_iter().peekable();
+    if args.next_if(|first| first == user_namespace::HOLDER_ARGUMENT).is_some() {
+        let user = args.next().map(PathBuf::from);
+        return if user_namespace::hold(user.as_deref()) { pause() } else { 0 };
+    }
     let (Some(dir), None) = (args.next(), args.next()) else {
         tracing::error!("usage: trireme shim DIRECTORY (started by the node agent only)");
         return 2;

@@ -5,8 +5,6 @@
 //! `RTMAX-N`.
 
 use nix::sys::signal::Signal;
-use std::path::Path;
-use std::process::ExitStatus;
 
 /// Number of `SIGRTMIN`. The C libraries reserve the numbers below it (32 and 33).
 const RT_MIN: i32 = 34;
@@ -30,19 +28,6 @@ pub(crate) fn parse(text: &str) -> Option<i32> {
         _ => return format!("SIG{name}").parse::<Signal>().ok().map(|signal| signal as i32),
     };
     (RT_MIN..=RT_MAX).contains(&real_time).then_some(real_time)
-}
-
-/// Wait status of a process that has exited but has not been reaped yet; `None` while it runs.
-pub(crate) fn zombie_status(pid: i32) -> Option<ExitStatus> {
-    use std::os::unix::process::ExitStatusExt;
-    let stat = std::fs::read_to_string(Path::new("/proc").join(pid.to_string()).join("stat"));
-    let stat = stat.ok()?;
-    // The process name in parentheses may contain anything; fields are counted after it, starting
-    // with the state.
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    let is_zombie = matches!(fields.next(), Some("Z" | "X"));
-    let status = fields.last()?.parse().ok()?;
-    is_zombie.then(|| ExitStatus::from_raw(status))
 }
 
 #[cfg(test)]

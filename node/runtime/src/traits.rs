@@ -20,6 +20,8 @@ pub struct Features {
     pub owns_network: bool,
     /// Whether [`crate::Mount::image`] is supported.
     pub image_volumes: bool,
+    /// Whether [`crate::RunAs::strict_groups`] is supported.
+    pub strict_groups: bool,
     /// Handlers for RuntimeClasses, as far as the driver knows them. The default one has an empty name.
     pub handlers: Vec<Handler>,
 }
@@ -58,6 +60,15 @@ pub trait Runtime: Containers + Images {
 /// Runs pod sandboxes and containers.
 #[async_trait]
 pub trait Containers: Send + Sync + 'static {
+    /// Creates the [`SandboxConfig::netns`] of a pod with a user namespace, which has to own it. The caller deletes it
+    /// together with [`crate::user_namespace::owner_of`].
+    async fn create_owned_netns(
+        &self,
+        _netns: &std::path::Path,
+        _ids: crate::IdRange,
+    ) -> Result<()> {
+        Err(Error::Unsupported("this runtime has no user namespaces".into()))
+    }
     /// Creates the namespaces and the cgroup that the containers of a pod share.
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox>;
     /// Kills the containers of a sandbox and releases its namespaces.

@@ -40,9 +40,11 @@ pub async fn cleanup(config: Config) -> Result<()> {
     }
     let cgroups = cgroup::Hierarchy::detect();
     let cgroups = cgroups.map_err(|source| Error::Io { doing: "find cgroups".into(), source })?;
+    let shims = super::sandbox::shims_cgroup(&config);
     for _ in 0..MAX_CGROUP_REMOVAL_ATTEMPTS {
         cgroups.remove(&config.cgroup_parent);
-        if !cgroups.exists(&config.cgroup_parent) {
+        cgroups.remove(&shims);
+        if !cgroups.exists(&config.cgroup_parent) && !cgroups.exists(&shims) {
             break;
         }
         tokio::time::sleep(CGROUP_REMOVAL_RETRY_DELAY).await;

@@ -1,4 +1,4 @@
-//! Command line of an OCI runtime, as understood by runc, crun and youki.
+//! Command line of an OCI runtime, as understood by runc, crun, runsc and youki.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,23 +14,20 @@ const LOG_FILE: &str = "runtime.log";
 /// An OCI runtime with its state directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Cli {
-    program: PathBuf,
-    root: PathBuf,
+    pub(crate) program: PathBuf,
+    /// Arguments before those of the driver.
+    pub(crate) args: Vec<String>,
+    pub(crate) root: PathBuf,
+    /// Whether it is runsc, whose pid files name its own processes and not the container's.
+    pub(crate) is_gvisor: bool,
 }
 
 impl Cli {
-    pub(crate) fn new(program: &Path, root: &Path) -> Self {
-        Self { program: program.to_owned(), root: root.to_owned() }
-    }
-
-    pub(crate) fn program(&self) -> &Path {
-        &self.program
-    }
-
     /// A command with the global options.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
-        command.arg("--root").arg(&self.root);
+        command.args(&self.args).arg("--root").arg(&self.root);
+        command.args(self.is_gvisor.then_some("--network=host"));
         // The variable is meant for the agent. With it, runc would wait until the container reports
         // readiness to systemd.
         command.env_remove("NOTIFY_SOCKET");
@@ -46,52 +43,38 @@ impl Cli {
     }
 
     /// Whether the runtime knows a mount option. It would ignore another one on a bind mount.
-    pub(crate) async fn supports_mount_option(&self, option: &str) -> io::Result<bool> {
-        let mut command = self.command();
-        let output = command.arg("features").stdout(Stdio::piped()).kill_on_drop(true).output();
-        let output =
-            tokio::time::timeout(COMMAND_TIMEOUT, output).await.map_err(|_| timed_out())??;
-        let features: serde_json::Value =
-            serde_json::from_slice(&output.stdout).unwrap_or_default();
-        Ok(features["mountOptions"].as_array().into_iter().flatten().any(|known| known == option))
+    pub(crate) async fn supports_mount_option(&self, option: &str) -> bool {
+        let text = self.run_command(&["features"]).await.unwrap_or_default();
+        let features: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        features["mountOptions"].as_array().into_iter().flatten().any(|known| known == option)
     }
 
-    /// Creates a container, whose process waits for `start`. It inherits `stdio`.
-    pub(crate) async fn create(
-        &self,
-        id: &str,
-        bundle: &Path,
-        pid_file: &Path,
-        stdio: [Stdio; 3],
-    ) -> io::Result<()> {
-        let mut command = self.command_with_log(bundle);
-        command.args(["create", "--bundle"]).arg(bundle).arg("--pid-file").arg(pid_file).arg(id);
-        let [stdin, stdout, stderr] = stdio;
-        let mut child = command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()?;
-        drop(command);
-        let Ok(status) = tokio::time::timeout(COMMAND_TIMEOUT, child.wait()).await else {
-            child.start_kill()?;
-            return Err(timed_out());
-        };
-        if status?.success() {
-            return Ok(());
-        }
-        Err(io::Error::other(self.last_error(bundle)))
-    }
-
-    /// Creates and starts a container with a terminal. The runtime stays in the foreground until
-    /// the container exits.
+    /// Creates and starts a container, with one process of the runtime instead of two. The container inherits `stdio`,
+    /// or its terminal is sent to the socket `console`.
     pub(crate) fn run(
         &self,
         id: &str,
         bundle: &Path,
         pid_file: &Path,
+        console: Option<&Path>,
         stdio: [Stdio; 3],
     ) -> io::Result<Child> {
         let mut command = self.command_with_log(bundle);
-        command.args(["run", "--bundle"]).arg(bundle).arg("--pid-file").arg(pid_file).arg(id);
+        command.args(["run", "--detach", "--bundle"]).arg(bundle).arg("--pid-file").arg(pid_file);
+        if let Some(console) = console {
+            command.arg("--console-socket").arg(console);
+        }
         let [stdin, stdout, stderr] = stdio;
-        command.stdin(stdin).stdout(stdout).stderr(stderr).spawn()
+        command.arg(id).stdin(stdin).stdout(stdout).stderr(stderr).kill_on_drop(true).spawn()
+    }
+
+    /// Waits for the result of [`Self::run`].
+    pub(crate) async fn until_started(&self, mut child: Child, bundle: &Path) -> io::Result<()> {
+        let status = tokio::time::timeout(COMMAND_TIMEOUT, child.wait()).await;
+        if status.map_err(|_| timed_out())??.success() {
+            return Ok(());
+        }
+        Err(io::Error::other(self.last_error(bundle)))
     }
 
     /// Runs an additional process in a container. `process` is a file with its OCI `process`
@@ -105,46 +88,60 @@ impl Cli {
     ) -> io::Result<Child> {
         let mut command = self.command();
         command.arg("--log").arg(log).args(["--log-format", "json", "exec", "--process"]);
-        command.arg(process).arg("--pid-file").arg(pid_file).arg(id);
+        let flag = if self.is_gvisor { "--internal-pid-file" } else { "--pid-file" };
+        command.arg(process).arg(flag).arg(pid_file).arg(id);
         let [stdin, stdout, stderr] = stdio;
         command.stdin(stdin).stdout(stdout).stderr(stderr).kill_on_drop(true).spawn()
     }
 
-    pub(crate) async fn start(&self, id: &str) -> io::Result<()> {
-        self.run_command(&["start", id]).await
+    /// Kills the process of an exec, by the content of its pid file.
+    pub(crate) async fn kill_exec(&self, id: &str, pid: i32) -> io::Result<()> {
+        if self.is_gvisor {
+            return self.run_command(&["kill", "--pid", &pid.to_string(), id, "9"]).await.map(drop);
+        }
+        Ok(nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGKILL)?)
     }
 
     /// Sends a signal to a container's main process.
     pub(crate) async fn kill(&self, id: &str, signal: i32) -> io::Result<()> {
-        self.run_command(&["kill", id, &signal.to_string()]).await
+        self.run_command(&["kill", id, &signal.to_string()]).await.map(drop)
     }
 
     /// Kills a container if it is running, and deletes it.
     pub(crate) async fn delete(&self, id: &str) -> io::Result<()> {
-        self.run_command(&["delete", "--force", id]).await
+        match self.run_command(&["delete", "--force", id]).await {
+            // The runtime was uninstalled after the container had ended.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !self.has_state(id) => Ok(()),
+            deleted => deleted.map(drop),
+        }
+    }
+
+    /// Whether the runtime has files of a container.
+    pub(crate) fn has_state(&self, id: &str) -> bool {
+        let mut entries = std::fs::read_dir(&self.root).into_iter().flatten().flatten();
+        entries.any(|entry| entry.file_name().to_string_lossy().starts_with(id))
     }
 
     /// Changes resource limits. `resources` is a file with an OCI `resources` object.
     pub(crate) async fn update(&self, id: &str, resources: &Path) -> io::Result<()> {
         let path = resources.to_string_lossy();
-        self.run_command(&["update", "--resources", &path, id]).await
+        self.run_command(&["update", "--resources", &path, id]).await.map(drop)
     }
 
     /// Output of `--version`.
     pub(crate) async fn version(&self) -> io::Result<String> {
-        let output = Command::new(&self.program).arg("--version").output().await?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        self.run_command(&["--version"]).await
     }
 
     /// Runs a command without standard streams for a container. Its error is the last message on
     /// standard error.
-    async fn run_command(&self, args: &[&str]) -> io::Result<()> {
+    async fn run_command(&self, args: &[&str]) -> io::Result<String> {
         let mut command = self.command();
-        command.args(args).stderr(Stdio::piped()).kill_on_drop(true);
+        command.args(args).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
         let output = output.map_err(|_| timed_out())??;
         if output.status.success() {
-            return Ok(());
+            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
         Err(io::Error::other(message(&String::from_utf8_lossy(&output.stderr))))
     }

@@ -1,6 +1,6 @@
 //! Creates a container: overlay mount of its image, OCI spec, shim.
 
-use super::rootfs::overlay;
+use super::rootfs::{MAPPED_LAYERS, mapped_overlay, overlay};
 use super::spec::{self, SpecInput};
 use super::{Inner, new_id, users};
 use crate::error::Doing;
@@ -35,9 +35,6 @@ impl Inner {
         fs::create_dir_all(&dir).doing(|| format!("create {}", dir.display()))?;
         let created = self.create_in(&dir, &id, &sandbox, config).await;
         if created.is_err() {
-            if let Err(error) = self.cli.delete(&id).await {
-                tracing::debug!(container = id, %error, "failed to delete an incomplete container");
-            }
             remove_dir(&dir);
         }
         created
@@ -51,11 +48,10 @@ impl Inner {
         mut config: ContainerConfig,
     ) -> Result<Container> {
         apparmor::prepare(&config.security, dir).await?;
-        self.check_recursive_read_only(&config).await?;
         let record = self.images.resolve(config.image_id.as_ref().unwrap_or(&config.image));
         let record = record.ok_or_else(|| Error::NotFound(format!("image {:?}", config.image)))?;
         let rootfs = dir.join("rootfs");
-        overlay(dir, &rootfs, &self.images.lower_dirs(&record))?;
+        self.mount_image(dir, sandbox, self.images.lower_dirs(&record)).await?;
         let user = users::resolve(&rootfs, &record.config.user, &config.security.run_as)?;
         if spec::command(&config, &record.config).is_empty() {
             return Err(Error::Invalid("no command specified".into()));
@@ -77,8 +73,7 @@ impl Inner {
             v2: matches!(self.cgroups, cgroup::Hierarchy::V2(_)),
         }
         .build();
-        write_json(&dir.join("config.json"), &spec)?;
-        write_json(&dir.join(SETTINGS_FILE), &self.shim_settings(id, dir, &config, cgroup))?;
+        self.write_bundle(id, sandbox, &config, spec, cgroup).await?;
         let container = Container {
             id: id.to_owned(),
             sandbox: sandbox.id.clone(),
@@ -113,30 +108,71 @@ impl Inner {
         Ok(target.pid)
     }
 
-    async fn check_recursive_read_only(&self, config: &ContainerConfig) -> Result<()> {
-        let option = Mount::RECURSIVE_READ_ONLY.to_owned();
-        if !config.mounts.iter().any(|mount| mount.options.contains(&option)) {
-            return Ok(());
+    /// Mounts the root file system. Mounts take locks of the whole machine, for which no executor thread should wait.
+    async fn mount_image(
+        &self,
+        dir: &Path,
+        sandbox: &Sandbox,
+        lower: Vec<std::path::PathBuf>,
+    ) -> Result<()> {
+        let (dir, rootfs) = (dir.to_owned(), dir.join("rootfs"));
+        let (user, ids) =
+            (self.namespaces(&sandbox.id).join("user"), sandbox.config.user_namespace);
+        let mount = move || match ids {
+            Some(ids) => mapped_overlay(&dir, &rootfs, &lower, &user, ids.first),
+            None => overlay(&dir, &rootfs, &lower),
+        };
+        super::blocking("the mount", mount).await
+    }
+
+    /// Adapts a spec to the sandbox's runtime and user namespace, and writes it with the settings of the shim.
+    async fn write_bundle(
+        &self,
+        id: &str,
+        sandbox: &Sandbox,
+        config: &ContainerConfig,
+        mut spec: serde_json::Value,
+        cgroup: String,
+    ) -> Result<()> {
+        let runtime = self.handlers.get(&sandbox.config.handler).await?;
+        let mut options = config.mounts.iter().flat_map(|mount| &mount.options);
+        if !runtime.features.recursive_read_only_mounts
+            && options.any(|option| option == Mount::RECURSIVE_READ_ONLY)
+        {
+            let crate::Version { name, version } = &runtime.version;
+            return Err(Error::Unsupported(format!(
+                "{name} {version} has no recursive read-only mounts"
+            )));
         }
-        let is_supported = self.cli.supports_mount_option(&option).await;
-        if is_supported.doing(|| "get the features of the runtime".into())? {
-            return Ok(());
+        if runtime.cli.is_gvisor {
+            super::gvisor::apply(&mut spec, &sandbox.config, config)?;
         }
-        Err(Error::Unsupported("recursive read-only mounts need runc 1.1 or later".into()))
+        let mut settings = self.shim_settings(id, &runtime.cli, config, cgroup);
+        if let Some(ids) = sandbox.config.user_namespace {
+            // Only root of the user namespace may set those of IPC.
+            spec["linux"]["sysctl"] = serde_json::json!(sandbox.config.sysctls);
+            let namespaces = self.namespaces(&sandbox.id);
+            settings.staged_mounts = Some(super::id_mapping::apply(&mut spec, &namespaces, ids));
+        }
+        write_json(&settings.bundle.join("config.json"), &spec)?;
+        write_json(&settings.bundle.join(SETTINGS_FILE), &settings)
     }
 
     fn shim_settings(
         &self,
         id: &str,
-        dir: &Path,
+        cli: &super::cli::Cli,
         config: &ContainerConfig,
         cgroup: String,
     ) -> Settings {
         Settings {
             id: id.to_owned(),
-            runtime: self.cli.program().to_owned(),
-            runtime_root: self.config.state_dir.join("oci"),
-            bundle: dir.to_owned(),
+            runtime: cli.program.clone(),
+            runtime_args: cli.args.clone(),
+            is_gvisor: cli.is_gvisor,
+            staged_mounts: None,
+            runtime_root: cli.root.clone(),
+            bundle: self.dir(id),
             tty: config.tty,
             stdin: config.stdin,
             stdin_once: config.stdin_once,
@@ -149,7 +185,7 @@ impl Inner {
         }
     }
 
-    /// Starts the shim and waits until it has created the container.
+    /// Starts the shim and waits until it serves its socket.
     async fn start_shim(&self, id: &str, dir: &Path, sandbox: &Sandbox) -> Result<()> {
         let failed = |reason: String| Error::Shim { id: id.to_owned(), reason };
         let [program, args @ ..] = self.config.shim.as_slice() else {
@@ -166,10 +202,8 @@ impl Inner {
             .stderr(errors)
             .spawn()
             .doing(|| format!("start {program}"))?;
-        if let Some(pid) = child.id()
-            && let Err(error) = self.cgroups.add_process(&self.shims_cgroup(), pid)
-        {
-            tracing::warn!(container = id, %error, "shim stays in the agent's cgroup");
+        if let Some(pid) = child.id() {
+            self.move_to_shims_cgroup(pid).await;
         }
         let stdout = child.stdout.take().expect("piped above");
         let mut line = String::new();
@@ -201,11 +235,18 @@ impl Inner {
     }
 
     pub(super) async fn update(&self, id: &str, resources: &Resources) -> Result<()> {
-        self.entry(id)?;
+        let sandbox = self.sandbox(&self.entry(id)?.container.sandbox)?;
         let v2 = matches!(self.cgroups, cgroup::Hierarchy::V2(_));
         let file = self.dir(id).join("update.json");
         write_json(&file, &spec::resources_object(resources, v2))?;
-        let updated = self.cli.update(id, &file).await;
+        let cli = self.cli(id);
+        let updated = if cli.is_gvisor {
+            // runsc has no such command.
+            self.cgroups
+                .set_limits(&format!("{}/{id}", self.pod_cgroup(&sandbox.config)), resources)
+        } else {
+            cli.update(id, &file).await
+        };
         updated.map_err(|error| Error::Oci { operation: "update", message: error.to_string() })?;
         let mut container = self.entry(id)?.container;
         container.config.resources = resources.clone();
@@ -274,6 +315,8 @@ fn record_create_failure(
 
 /// Deletes a container's directory.
 pub(super) fn remove_dir(dir: &Path) {
+    // If this fails, so does the removal.
+    let _ = mounts::unmount(&dir.join(MAPPED_LAYERS));
     if let Err(error) = mounts::unmount(&dir.join("rootfs")).and_then(|()| mounts::remove_tree(dir))
     {
         tracing::warn!(dir = %dir.display(), %error, "failed to delete a container's directory");

@@ -38,6 +38,8 @@ impl Inner {
         let dir = self.dir(id);
         let name = format!("exec-{:08x}", rand::random::<u32>());
         let files = ExecFiles {
+            cli: self.cli(id),
+            container: id.to_owned(),
             process: dir.join(format!("{name}.json")),
             log: dir.join(format!("{name}.log")),
             pid: dir.join(format!("{name}.pid")),
@@ -53,7 +55,7 @@ impl Inner {
             let piped = |requested| if requested { Stdio::piped() } else { Stdio::null() };
             [piped(exec.stdin), piped(exec.stdout), piped(exec.stderr)]
         };
-        let child = self.cli.exec(id, &files.process, (&files.log, &files.pid), stdio);
+        let child = files.cli.exec(id, &files.process, (&files.log, &files.pid), stdio);
         let child = child.doing(|| "start the OCI runtime".into())?;
         drop(slave);
         Ok(open_session(child, pty, &exec, files))
@@ -124,6 +126,8 @@ fn exec_process(dir: &Path, exec: &Exec) -> Result<Value> {
 
 /// Temporary files of one exec.
 struct ExecFiles {
+    cli: super::cli::Cli,
+    container: String,
     process: PathBuf,
     log: PathBuf,
     /// Pid file written by the OCI runtime.
@@ -171,7 +175,7 @@ async fn supervise(
         tokio::select! {
             status = child.wait() => break status,
             () = exit.closed() => {
-                kill_abandoned(child, runtime, &files.pid).await;
+                kill_abandoned(child, runtime, &files).await;
                 return;
             }
             size = sizes.recv(), if is_resizable => match (size, &pty) {
@@ -194,21 +198,18 @@ async fn supervise(
 }
 
 /// Ends a process after its session was dropped: SIGTERM, then SIGKILL.
-async fn kill_abandoned(mut child: Child, runtime: Option<i32>, pid_file: &Path) {
-    let send = |pid: i32, signal| {
-        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), signal);
-    };
-    // The OCI runtime forwards SIGTERM to the process and exits with it.
-    if let Some(pid) = runtime {
-        send(pid, nix::sys::signal::Signal::SIGTERM);
+async fn kill_abandoned(mut child: Child, runtime: Option<i32>, files: &ExecFiles) {
+    // The OCI runtime forwards SIGTERM to the process and exits with it. runsc would exit alone.
+    if let Some(pid) = runtime.filter(|_| !files.cli.is_gvisor) {
+        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::SIGTERM);
     }
     if tokio::time::timeout(ABANDONED_EXIT_TIMEOUT, child.wait()).await.is_ok() {
         return;
     }
     // As long as the runtime runs, the process has not been reaped, so its pid is not reused.
-    let pid = fs::read_to_string(pid_file).ok().and_then(|text| text.trim().parse().ok());
+    let pid = fs::read_to_string(&files.pid).ok().and_then(|text| text.trim().parse().ok());
     if let Some(pid) = pid {
-        send(pid, nix::sys::signal::Signal::SIGKILL);
+        let _ = files.cli.kill_exec(&files.container, pid).await;
         let _ = tokio::time::timeout(ABANDONED_EXIT_TIMEOUT, child.wait()).await;
     }
 }

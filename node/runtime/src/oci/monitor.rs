@@ -81,7 +81,7 @@ impl Inner {
     async fn kill_without_shim(&self, id: &str, sandbox: &str) {
         tracing::warn!(container = id, "shim died before its container, killing the container");
         let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
-        while let Err(error) = self.cli.delete(id).await {
+        while let Err(error) = self.cli(id).delete(id).await {
             if self.entry(id).is_err() {
                 return;
             }

@@ -6,14 +6,13 @@
 
 use crate::error::Doing;
 use crate::{Result, shim};
-use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// File in a sandbox's directory to which the namespace is bound.
@@ -41,14 +40,15 @@ pub(super) fn start(dir: &Path, program: &[String]) -> Result<u32> {
         .stderr(Stdio::null())
         .spawn()
         .doing(|| format!("start {program}"))?;
-    let target = dir.join(NAMESPACE_FILE);
-    File::create(&target).doing(|| format!("create {}", target.display()))?;
-    let source = PathBuf::from(format!("/proc/{}/ns/pid", child.id()));
-    mount(Some(&source), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-        .doing(|| format!("bind a namespace to {}", target.display()))?;
+    record(dir, child.id())
+}
+
+/// Pins the namespace of a pause process, and records and returns its id.
+pub(super) fn record(dir: &Path, pid: u32) -> Result<u32> {
+    crate::user_namespace::pin(format!("/proc/{pid}/ns/pid").as_ref(), &dir.join(NAMESPACE_FILE))?;
     let file = dir.join(PID_FILE);
-    fs::write(&file, child.id().to_string()).doing(|| format!("write {}", file.display()))?;
-    Ok(child.id())
+    fs::write(&file, pid.to_string()).doing(|| format!("write {}", file.display()))?;
+    Ok(pid)
 }
 
 /// Kills the pause process of a sandbox, and with it all processes in the namespace.

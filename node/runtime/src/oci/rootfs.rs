@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// Directory of a container's writable layer (`upperdir` of the overlay mount).
 pub(super) const WRITABLE_LAYER: &str = "upper";
+/// Temporary mount point of the layers with the ids of a user namespace.
+pub(super) const MAPPED_LAYERS: &str = "mapped";
 /// Maximum length of mount options: the kernel accepts one page.
 const MAX_MOUNT_OPTIONS_BYTES: usize = 4095;
 
@@ -50,6 +52,26 @@ pub(super) fn overlay(dir: &Path, rootfs: &Path, lower: &[PathBuf]) -> Result<()
     let mounted = std::thread::scope(|scope| scope.spawn(mount_here).join());
     let mounted = mounted.unwrap_or_else(|_| Err(std::io::Error::other("the thread panicked")));
     mounted.doing(|| format!("mount the image at {}", rootfs.display()))
+}
+
+/// Like [`overlay`], with the files of the image owned by the ids of a pinned user namespace.
+pub(super) fn mapped_overlay(
+    dir: &Path,
+    rootfs: &Path,
+    lower: &[PathBuf],
+    user: &Path,
+    root_id: u32,
+) -> Result<()> {
+    let mapped = dir.join(MAPPED_LAYERS);
+    if let Some(layers) = lower.first().and_then(|layer| layer.parent()) {
+        super::id_mapping::bind(layers, &mapped, Some(user)).doing(|| "map the image".into())?;
+    }
+    let names = lower.iter().filter_map(|layer| layer.file_name());
+    overlay(dir, rootfs, &names.map(|name| mapped.join(name)).collect::<Vec<_>>())?;
+    // The overlay has references of its own.
+    crate::mounts::unmount(&mapped).doing(|| "unmount the mapped image".into())?;
+    let owned = std::os::unix::fs::chown(rootfs, Some(root_id), Some(root_id));
+    owned.doing(|| format!("change the owner of {}", rootfs.display()))
 }
 
 /// Escapes a path for mount options, where colons and commas are separators.

@@ -3,6 +3,7 @@
 use super::Inner;
 use crate::error::Doing;
 use crate::shim::now_nanos;
+use crate::user_namespace::{self, Holder, pin};
 use crate::{Error, NamespaceMode, Resources, Result, Sandbox, SandboxConfig, image};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -34,14 +35,20 @@ impl Inner {
         format!("{}/{pod}", self.config.cgroup_parent.trim_end_matches('/'))
     }
 
-    pub(super) fn shims_cgroup(&self) -> String {
-        format!("{}/shims", self.config.cgroup_parent.trim_end_matches('/'))
-    }
-
     pub(super) async fn create_sandbox(&self, config: SandboxConfig) -> Result<Sandbox> {
-        let runtime = self.cli.program().file_name().unwrap_or_default();
-        if !config.handler.is_empty() && runtime != config.handler.as_str() {
-            return Err(Error::no_handler(&config.handler));
+        let runtime = self.handlers.get(&config.handler).await?;
+        if runtime.cli.is_gvisor {
+            super::gvisor::check(&config)?;
+        }
+        if config.user_namespace.is_some() {
+            if !runtime.features.user_namespaces {
+                let reason = "user namespaces need Linux 5.19 and a runtime other than runsc";
+                return Err(Error::Unsupported(reason.into()));
+            }
+            if [config.network, config.ipc, config.pid].contains(&NamespaceMode::Node) {
+                let reason = "`hostUsers: false` excludes hostNetwork, hostIPC and hostPID";
+                return Err(Error::Invalid(reason.into()));
+            }
         }
         let id = super::new_id();
         let dir = self.namespaces(&id);
@@ -85,20 +92,48 @@ impl Inner {
         Ok(())
     }
 
+    pub(super) async fn create_owned_netns(&self, netns: &Path, ids: crate::IdRange) -> Result<()> {
+        if is_namespace(netns) && is_namespace(&user_namespace::owner_of(netns)) {
+            return Ok(());
+        }
+        let (shim, netns) = (self.config.shim.clone(), netns.to_owned());
+        run_on_thread(move || user_namespace::create(&shim, &netns, ids)).await
+    }
+
     /// Creates and pins the namespaces on separate threads, because `unshare` affects the calling
     /// thread.
     async fn pin_namespaces(&self, dir: &Path, config: &SandboxConfig) -> Result<()> {
-        let (target, settings) = (dir.to_owned(), config.clone());
-        run_on_thread(move || create_namespaces(&target, &settings)).await?;
+        let (target, mut settings, shim) =
+            (dir.to_owned(), config.clone(), self.config.shim.clone());
+        if let (Some(ids), None) = (config.user_namespace, &config.netns) {
+            self.create_owned_netns(settings.netns.insert(dir.join("net")), ids).await?;
+        }
+        let holder = run_on_thread(move || {
+            let netns = settings.user_namespace.and(settings.netns.as_deref());
+            let user = netns.map(user_namespace::owner_of);
+            let holder = user.map(|user| Holder::start(&shim, Some(&user))).transpose()?;
+            create_namespaces(&target, &settings, holder.as_ref()).map(|()| holder)
+        })
+        .await?;
         if config.share_processes && config.pid == NamespaceMode::Pod {
             let (dir, program) = (dir.to_owned(), self.config.shim.clone());
-            let pid = run_on_thread(move || super::pause::start(&dir, &program)).await?;
-            if let Err(error) = self.cgroups.add_process(&self.shims_cgroup(), pid) {
-                let pod = &config.name;
-                tracing::warn!(pod, %error, "pause process stays in the agent's cgroup");
-            }
+            let start = move || match holder {
+                Some(holder) => super::pause::record(&dir, holder.start_pause()?),
+                None => super::pause::start(&dir, &program),
+            };
+            self.move_to_shims_cgroup(run_on_thread(start).await?).await;
         }
         Ok(())
+    }
+
+    /// Moves a process out of the agent's cgroup, so that it survives the agent's service. The kernel takes many
+    /// milliseconds for that.
+    pub(super) async fn move_to_shims_cgroup(&self, pid: u32) {
+        let (cgroups, group) = (self.cgroups.clone(), shims_cgroup(&self.config));
+        let moved = tokio::task::spawn_blocking(move || cgroups.add_process(&group, pid)).await;
+        if let Ok(Err(error)) = moved {
+            tracing::warn!(pid, %error, "shim stays in the agent's cgroup");
+        }
     }
 
     /// Releases the namespaces of a sandbox whose containers have exited.
@@ -147,6 +182,11 @@ impl Inner {
     }
 }
 
+/// Cgroup of the shims: beside that of the pods, whose limits must not kill them.
+pub(super) fn shims_cgroup(config: &crate::Config) -> String {
+    format!("{}-shims", config.cgroup_parent.trim_end_matches('/'))
+}
+
 /// Whether a namespace is mounted at `path`.
 fn is_namespace(path: &Path) -> bool {
     use nix::sys::statfs::{NSFS_MAGIC, statfs};
@@ -166,8 +206,8 @@ pub(super) async fn run_on_thread<T: Send + 'static>(
     receive.await.map_err(|_| Error::Invalid("the namespace thread panicked".into()))?
 }
 
-/// Moves this thread into new namespaces and binds them to files.
-fn create_namespaces(dir: &Path, config: &SandboxConfig) -> Result<()> {
+/// Moves this thread into new namespaces, or those of a holder, and binds them to files.
+fn create_namespaces(dir: &Path, config: &SandboxConfig, holder: Option<&Holder>) -> Result<()> {
     let mut flags = CloneFlags::empty();
     let mut names = Vec::new();
     if config.ipc == NamespaceMode::Pod {
@@ -185,8 +225,16 @@ fn create_namespaces(dir: &Path, config: &SandboxConfig) -> Result<()> {
             }
         }
     }
-    unshare(flags).doing(|| "create namespaces".into())?;
-    if flags.contains(CloneFlags::CLONE_NEWNET) {
+    if let Some(holder) = holder {
+        pin(&holder.file("ns/user"), &dir.join("user"))?;
+        for name in ["ns/ipc", "ns/uts"] {
+            let file = File::open(holder.file(name)).doing(|| format!("open {name}"))?;
+            setns(file, CloneFlags::empty()).doing(|| format!("enter {name}"))?;
+        }
+    } else {
+        unshare(flags).doing(|| "create namespaces".into())?;
+    }
+    if flags.contains(CloneFlags::CLONE_NEWNET) || holder.is_some() {
         raise_loopback().doing(|| "bring the loopback interface up".into())?;
     }
     if config.network == NamespaceMode::Pod && !config.hostname.is_empty() {
@@ -195,13 +243,12 @@ fn create_namespaces(dir: &Path, config: &SandboxConfig) -> Result<()> {
     if config.network == NamespaceMode::Pod {
         NETWORK_SYSCTLS.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
     }
-    config.sysctls.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
+    // In a user namespace, the OCI runtime sets them.
+    if holder.is_none() {
+        config.sysctls.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
+    }
     for name in names {
-        let target = dir.join(name);
-        File::create(&target).doing(|| format!("create {}", target.display()))?;
-        let source = PathBuf::from("/proc/thread-self/ns").join(name);
-        mount(Some(&source), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-            .doing(|| format!("bind a namespace to {}", target.display()))?;
+        pin(&Path::new("/proc/thread-self/ns").join(name), &dir.join(name))?;
     }
     if config.ipc == NamespaceMode::Pod {
         let shm = dir.join("shm");
@@ -214,7 +261,13 @@ fn create_namespaces(dir: &Path, config: &SandboxConfig) -> Result<()> {
 }
 
 fn set_sysctl(name: &str, value: &str) -> Result<()> {
-    let path = Path::new("/proc/sys").join(name.replace('.', "/"));
+    // As in sysctl.d(5), the first separator counts, and the other one stands for a dot in a name.
+    let separator = name.chars().find(|one| matches!(one, '.' | '/')).unwrap_or('.');
+    let mut path = PathBuf::from("/proc/sys");
+    path.extend(name.split(separator).map(|part| part.replace('/', ".")));
+    if path.components().any(|part| part == std::path::Component::ParentDir) {
+        return Err(Error::Invalid(format!("invalid sysctl {name}")));
+    }
     fs::write(&path, value).doing(|| format!("set sysctl {name}"))
 }
 
@@ -250,7 +303,7 @@ pub(super) fn enter_netns(netns: &Path) -> Result<()> {
 /// Unmounts pinned namespaces and deletes their directory.
 fn unpin_namespaces(dir: &Path) {
     super::pause::stop(dir);
-    for name in ["net", "ipc", "uts", "shm", super::pause::NAMESPACE_FILE] {
+    for name in ["net", "net.user", "user", "ipc", "uts", "shm", super::pause::NAMESPACE_FILE] {
         let path = dir.join(name);
         if path.exists() {
             // Fails if nothing is mounted there.

@@ -18,6 +18,10 @@ const AF_VSOCK: u64 = 40;
 /// Allowed arguments of `personality`; the last one only queries the current value.
 const PERSONALITIES: [u64; 5] = [0x0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
+/// System calls that only 32-bit ARM has.
+const ALLOWED_ON_ARM: &str =
+    "arm_fadvise64_64 arm_sync_file_range breakpoint cacheflush set_tls sync_file_range2";
+
 /// System calls allowed in every container.
 const ALLOWED: &str = "
     accept accept4 access adjtimex alarm arch_prctl bind brk cachestat capget capset chdir chmod
@@ -95,6 +99,9 @@ pub(super) fn default_profile(capabilities: &[String]) -> Value {
         if has(capability) {
             names.extend(calls.split_whitespace());
         }
+    }
+    if cfg!(target_arch = "aarch64") {
+        names.extend(ALLOWED_ON_ARM.split_whitespace());
     }
     names.sort_unstable();
     names.dedup();

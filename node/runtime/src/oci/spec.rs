@@ -241,3 +241,14 @@ pub(super) fn command(config: &ContainerConfig, image: &RunConfig) -> Vec<String
     words.extend(rest);
     words
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_entrypoint_runs_the_command_of_the_image() {
+        let image = serde_json::from_value(json!({"Entrypoint": [""], "Cmd": ["sh"]})).unwrap();
+        assert_eq!(command(&ContainerConfig::default(), &image), ["sh"]);
+    }
+}

@@ -1,7 +1,9 @@
 //! Tests with real containers and shims.
 
+mod handlers;
 mod security;
 mod stop;
+mod user_namespaces;
 
 use crate::contract::{self, FOREVER, TIMEOUT, command, output};
 use crate::image::DEMO;
@@ -18,6 +20,8 @@ async fn with_node(scenario: impl AsyncFnOnce(&contract::Node)) {
     scenario(&node.driver).await;
     node.cleanup().await;
 }
+
+const CRUN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/crun.sh");
 
 /// A node with its own directories and cgroups. Remove it with [`Node::cleanup`].
 struct Node {

@@ -41,7 +41,7 @@ fn watch(container: &Arc<Container>, file: &Path, bound: Bound, main: &Handle) {
     signal(container, container.settings.stop_signal.unwrap_or(SIGTERM), main);
     lease::sleep_until(kill_at);
     container.kill_now();
-    // For a container with a terminal that was never started: it has no process to kill.
+    // For a container that was never started: it has no process to kill.
     signal(container, SIGKILL, main);
 }
 

@@ -12,11 +12,10 @@ pub(super) async fn run(dir: &Path) -> io::Result<()> {
     let settings: Settings = serde_json::from_slice(&std::fs::read(dir.join(SETTINGS_FILE))?)?;
     let listener = server::bind(dir)?;
     let children = signal(SignalKind::child())?;
-    let (container, slave, sources) = prepare(dir, settings).await?;
-    let container = Arc::new(container);
+    let container = Arc::new(prepare(dir, settings)?);
     lease_watchdog::start(&container)?;
     report(&CreateResult::Created);
-    stdx::task::spawn("serve", server::serve(listener, container.clone(), slave));
-    container.supervise(sources, children).await;
+    stdx::task::spawn("serve", server::serve(listener, container.clone()));
+    container.supervise(children).await;
     Ok(())
 }

@@ -53,9 +53,11 @@ impl Output {
 
     /// Reads an output stream until its end.
     pub(super) async fn read(&self, stream: Stream, mut source: impl AsyncRead + Unpin) {
-        let mut buffer = vec![0; READ_BUFFER_BYTES];
+        // Not initialised, so that the buffer of a quiet container takes no memory.
+        let mut buffer = Vec::with_capacity(READ_BUFFER_BYTES);
         loop {
-            match source.read(&mut buffer).await {
+            buffer.clear();
+            match source.read_buf(&mut buffer).await {
                 Ok(0) => break,
                 Ok(count) => self.distribute(stream, &buffer[..count]).await,
                 Err(error) => {

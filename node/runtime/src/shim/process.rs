@@ -1,17 +1,17 @@
 //! States of a container's main process.
 
 use crate::Exit;
+use std::process::Stdio;
 
 /// The main process of a container, as known to its shim.
 #[derive(Debug)]
 pub(super) enum Process {
-    /// Not created. With a terminal, the OCI runtime creates and starts the process in one step.
-    Absent,
-    /// Being created by the OCI runtime in the foreground, whose pid is `runtime`.
-    Creating { runtime: i32 },
-    /// Created or running. With a terminal, `runtime` is the OCI runtime in the foreground, which
-    /// is the parent of the process.
-    Alive { pid: i32, runtime: Option<i32> },
+    /// Not started; with its end of the standard input.
+    Absent { stdin: Stdio },
+    /// Being started by the OCI runtime.
+    Starting,
+    /// Running, or not yet reaped.
+    Alive { pid: i32 },
     /// Exited and reaped, so the pid may be reused. `pid` is `None` if the process never existed.
     Exited { pid: Option<i32>, exit: Exit },
 }
@@ -22,17 +22,16 @@ impl Process {
         match self {
             Self::Alive { pid, .. } => Some(*pid),
             Self::Exited { pid, .. } => *pid,
-            Self::Absent | Self::Creating { .. } => None,
+            Self::Absent { .. } | Self::Starting => None,
         }
     }
 
-    /// The OCI runtime in the foreground.
-    pub(super) fn foreground_runtime(&self) -> Option<i32> {
-        match self {
-            Self::Creating { runtime } => Some(*runtime),
-            Self::Alive { runtime, .. } => *runtime,
-            Self::Absent | Self::Exited { .. } => None,
-        }
+    /// Returns the standard input for the process; `None` if it was started or killed before.
+    pub(super) fn begin_start(&mut self) -> Option<Stdio> {
+        let Self::Absent { stdin } = self else { return None };
+        let stdin = std::mem::replace(stdin, Stdio::null());
+        *self = Self::Starting;
+        Some(stdin)
     }
 
     pub(super) fn exit(&self) -> Option<&Exit> {

@@ -3,10 +3,10 @@
 use crate::session::Size;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::pty::Winsize;
-use std::fs;
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+use rustix::termios;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::path::PathBuf;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -18,8 +18,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 #[derive(Clone)]
 pub struct Pty {
     fd: Arc<AsyncFd<OwnedFd>>,
-    /// Path of the slave side.
-    name: PathBuf,
 }
 
 /// The slave side: standard streams of the process.
@@ -38,33 +36,37 @@ impl Pty {
         for fd in [&pair.master, &pair.slave] {
             fcntl(fd, FcntlArg::F_SETFD(nix::fcntl::FdFlag::FD_CLOEXEC))?;
         }
-        fcntl(&pair.master, FcntlArg::F_SETFL(OFlag::O_RDWR | OFlag::O_NONBLOCK))?;
-        let name = fs::read_link(format!("/proc/self/fd/{}", pair.slave.as_raw_fd()))?;
+        Ok((Self::new(pair.master)?, Slave(pair.slave)))
+    }
+
+    /// Takes the terminal that an OCI runtime has sent to its console socket.
+    pub(super) fn receive(socket: &std::os::unix::net::UnixStream) -> io::Result<Self> {
+        let (mut name, mut space) = ([0; 256], [0; rustix::cmsg_space!(ScmRights(1))]);
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let flags = RecvFlags::CMSG_CLOEXEC | RecvFlags::DONTWAIT;
+        recvmsg(socket, &mut [io::IoSliceMut::new(&mut name)], &mut control, flags)?;
+        let master = control.drain().find_map(|message| match message {
+            RecvAncillaryMessage::ScmRights(mut files) => files.next(),
+            _ => None,
+        });
+        Self::new(master.ok_or_else(|| io::Error::other("the OCI runtime sent no terminal"))?)
+    }
+
+    fn new(master: OwnedFd) -> io::Result<Self> {
+        fcntl(&master, FcntlArg::F_SETFL(OFlag::O_RDWR | OFlag::O_NONBLOCK))?;
         // The replacement `register` is unsafe, because the descriptor could be closed early. An
         // owned one can't be.
         #[expect(deprecated, reason = "the replacement is an unsafe function")]
-        let fd = Arc::new(AsyncFd::new(pair.master)?);
-        Ok((Self { fd, name }, Slave(pair.slave)))
+        let fd = Arc::new(AsyncFd::new(master)?);
+        Ok(Self { fd })
     }
 
     /// Changes the size. `foreground_runtime` is an OCI runtime process that copies the size to the
     /// container's own terminal; it is notified by SIGWINCH.
-    ///
-    /// The `TIOCSWINSZ` ioctl has no safe wrapper in our libraries, so `stty` sets the size. That
-    /// is fast enough, because only users resize terminals.
     pub async fn resize(&self, size: Size, foreground_runtime: Option<i32>) -> io::Result<()> {
-        let status = tokio::process::Command::new("stty")
-            .arg("-F")
-            .arg(&self.name)
-            .args(["rows", &size.height.to_string(), "cols", &size.width.to_string()])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .await?;
-        if !status.success() {
-            return Err(io::Error::other("stty failed"));
-        }
+        let (ws_row, ws_col) = (size.height, size.width);
+        let size = termios::Winsize { ws_row, ws_col, ws_xpixel: 0, ws_ypixel: 0 };
+        termios::tcsetwinsize(self.fd.get_ref(), size)?;
         if let Some(pid) = foreground_runtime {
             let pid = nix::unistd::Pid::from_raw(pid);
             nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGWINCH)?;

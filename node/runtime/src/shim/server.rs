@@ -3,9 +3,7 @@
 use super::SOCKET_FILE;
 use super::container::{Container, Input};
 use super::protocol::{Codec, Frame, Request};
-use super::pty::Slave;
 use futures::{SinkExt, StreamExt};
-use parking_lot::Mutex;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
@@ -34,8 +32,7 @@ pub(super) fn bind(dir: &Path) -> io::Result<UnixListener> {
 }
 
 /// Accepts connections until the shim exits.
-pub(super) async fn serve(listener: UnixListener, container: Arc<Container>, slave: Option<Slave>) {
-    let slave = Arc::new(Mutex::new(slave));
+pub(super) async fn serve(listener: UnixListener, container: Arc<Container>) {
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
@@ -46,29 +43,22 @@ pub(super) async fn serve(listener: UnixListener, container: Arc<Container>, sla
                 continue;
             }
         };
-        let (served, slave) = (container.clone(), slave.clone());
+        let served = container.clone();
         container.connections.spawn(async move {
             let id = served.settings.id.clone();
-            if let Err(error) = serve_connection(Framed::new(stream, Codec), served, &slave).await {
+            if let Err(error) = serve_connection(Framed::new(stream, Codec), served).await {
                 tracing::debug!(container = id, %error, "connection to the shim failed");
             }
         });
     }
 }
 
-async fn serve_connection(
-    mut framed: Connection,
-    container: Arc<Container>,
-    slave: &Mutex<Option<Slave>>,
-) -> io::Result<()> {
+async fn serve_connection(mut framed: Connection, container: Arc<Container>) -> io::Result<()> {
     let Some(Frame::Request(json)) = framed.next().await.transpose()? else {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "no request"));
     };
     match serde_json::from_slice(&json)? {
-        Request::Start => {
-            let slave = slave.lock().take();
-            reply(&mut framed, container.start(slave).await).await
-        }
+        Request::Start => reply(&mut framed, container.start().await).await,
         Request::Kill(signal) => reply(&mut framed, container.kill(signal).await).await,
         Request::Wait => {
             framed.send(wait_for_exit(&container).await?).await?;

@@ -29,9 +29,14 @@ pub(in crate::oci) fn resources_object(resources: &Resources, v2: bool) -> Value
             // The sum of memory and swap: the kubelet's `NoSwap`.
             limits["memory"]["swap"] = json!(resources.memory_bytes);
         }
-        if v2 {
-            unified.insert("memory.oom.group".into(), json!("1"));
-        }
+    }
+    if v2 && has_controller("memory") {
+        unified.insert("memory.oom.group".into(), json!("1"));
+    }
+    if !resources.huge_pages.is_empty() && has_controller("hugetlb") {
+        let sizes = resources.huge_pages.iter();
+        limits["hugepageLimits"] =
+            sizes.map(|(size, limit)| json!({"pageSize": size, "limit": limit})).collect();
     }
     if resources.pids > 0 {
         limits["pids"] = json!({"limit": resources.pids});
@@ -40,6 +45,15 @@ pub(in crate::oci) fn resources_object(resources: &Resources, v2: bool) -> Value
         limits["unified"] = unified.into();
     }
     limits
+}
+
+/// Whether the machine has a cgroup controller. Otherwise runtimes fail on its settings.
+fn has_controller(name: &str) -> bool {
+    let root = std::path::Path::new("/sys/fs/cgroup");
+    match std::fs::read_to_string(root.join("cgroup.controllers")) {
+        Ok(names) => names.split_whitespace().any(|one| one == name),
+        Err(_) => root.join(name).exists(),
+    }
 }
 
 /// Whether cgroups can limit swap. Otherwise runtimes fail on such a limit.

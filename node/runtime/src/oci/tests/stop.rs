@@ -90,3 +90,24 @@ async fn a_container_is_killed_when_its_stop_signal_cannot_be_sent() {
     assert_eq!(node.exit(&id).await.code, 137);
     node.cleanup().await;
 }
+
+#[tokio::test]
+async fn an_oom_kill_of_a_container_with_a_terminal_is_reported() {
+    requirements::require!(Containers);
+    let node = Node::new("tty-oom").await;
+    let mut config = node.shell("x=aaaaaaaa; while :; do x=$x$x; done");
+    (config.tty, config.resources.memory_bytes) = (true, 24 << 20);
+    let id = node.start(&node.sandbox().await, config).await;
+    assert!(node.exit(&id).await.oom_killed);
+    node.cleanup().await;
+}
+
+#[tokio::test]
+async fn orphans_in_the_process_namespace_of_the_node_are_reaped() {
+    requirements::require!(Containers);
+    let mut node = Node::new("orphans").await;
+    node.driver.sandbox_template.pid = NamespaceMode::Node;
+    let script = "pid=$(sleep 0.1 & echo $!); while [ -e /proc/$pid ]; do sleep 0.05; done";
+    node.succeeds(node.shell(script)).await;
+    node.cleanup().await;
+}
