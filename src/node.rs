@@ -2,6 +2,8 @@
 //! of a dev cluster in one process.
 
 pub(crate) mod certificates;
+pub(crate) mod registration;
+mod shutdown;
 
 use anyhow::{Context, Result, bail};
 use client::{Client, Informers};
@@ -115,6 +117,10 @@ pub(crate) struct Args {
     authorization_webhook_cache_unauthorized_ttl: Duration,
     #[command(flatten)]
     images: image::NodeArgs,
+    #[command(flatten)]
+    registration: registration::RegistrationArgs,
+    #[command(flatten)]
+    shutdown: shutdown::ShutdownArgs,
     /// Run all simulated nodes of the dev cluster in this directory.
     #[arg(long, hide = true, value_name = "DIR")]
     fleet: Option<PathBuf>,
@@ -272,6 +278,8 @@ fn agent(
     config.cluster_domain.clone_from(&args.cluster_domain);
     config.profile = profile(&args.profile)?;
     config.self_fencing = self_fencing(args, config.profile)?;
+    config.graceful_shutdown = args.shutdown.config()?;
+    args.registration.apply(&mut config)?;
     config.max_pods = args.max_pods;
     config.eviction_hard = args.eviction_hard;
     let manifests = args.pod_manifest_path.clone();
@@ -389,6 +397,7 @@ fn fleet(
         config.cluster_dns = args.cluster_dns();
         config.profile = profile(&args.profile)?;
         config.self_fencing = self_fencing(args, config.profile)?;
+        args.registration.apply(&mut config)?;
         config.create_files = false;
         let shutdown = shutdown.clone();
         tasks.push(stdx::task::spawn("agent", async move {

@@ -74,6 +74,7 @@ impl<'a> Startup<'a> {
             tls_san: vec![cluster.gateway().to_string()],
             dir: dir.host(&host.name),
             runs_pods: host.role == Role::Node,
+            node_flags: serde_json::Map::new(),
             services: Box::new(HostProcess::new(dir, cluster, host, flags, processes)),
         };
         let command = Settings::augment_args(clap::Command::new("--server-flag"));

@@ -7,6 +7,7 @@ use std::{net::IpAddr, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::join_string::create::{Masters, create};
+use super::node_flags::NodeFlags;
 use super::ports::Ports;
 use super::service::System;
 use super::settings::Settings;
@@ -47,6 +48,8 @@ pub(crate) struct MachineFlags {
     /// Do not run Pods on this machine.
     #[arg(long)]
     pub no_node: bool,
+    #[command(flatten)]
+    node: NodeFlags,
     /// Output format: text or json.
     #[arg(long, short, default_value = "text")]
     pub output: Output,
@@ -68,6 +71,7 @@ impl MachineFlags {
             tls_san: self.tls_san.clone(),
             dir: files::state(),
             runs_pods: !self.no_node,
+            node_flags: self.node.0.clone(),
             services: Box::new(System),
         })
     }

@@ -18,6 +18,7 @@ pub(crate) mod init;
 pub(crate) mod installation;
 pub(crate) mod join;
 pub(crate) mod join_string;
+mod node_flags;
 pub(crate) mod pki;
 pub(crate) mod ports;
 pub(crate) mod rejoin;

@@ -67,6 +67,7 @@ pub(crate) async fn run(Args { master }: Args) -> Result<()> {
         tls_san: Vec::new(),
         dir: files::state(),
         runs_pods: Service::Node.is_set_up(),
+        node_flags: files::Flags::new(),
         services: Box::new(System),
     };
     // Before the data goes: an empty member with the flags of `init` would found a cluster.

@@ -40,6 +40,8 @@ pub(crate) struct Machine {
     pub dir: PathBuf,
     /// Whether a master is also a node.
     pub runs_pods: bool,
+    /// Flags of `trireme node` that the user has given; they override all others.
+    pub node_flags: Flags,
     pub services: Box<dyn ServiceManager>,
 }
 
@@ -146,7 +148,9 @@ impl Machine {
         if bootstrap.exists() {
             own["bootstrap-kubeconfig"] = json!(bootstrap);
         }
-        self.services.start(Service::Node, merge(own, settings.node_flags()))
+        let mut flags = merge(own, settings.node_flags());
+        flags.extend(self.node_flags.clone());
+        self.services.start(Service::Node, flags)
     }
 
     /// Starts a new node and waits until it is Ready. Its certificates are requested with the token; a master, which

@@ -58,7 +58,9 @@ mod local;
 mod metrics;
 mod sessions;
 
-pub use admission::is_admission_plugin;
+pub use admission::{
+    is_admission_plugin, node_restriction::node::is_restricted as is_restricted_node_label,
+};
 use api::fields;
 pub use config::Config;
 pub use error::Error;

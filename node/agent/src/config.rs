@@ -1,6 +1,7 @@
 //! Settings of a node's agent.
 
 use crate::Threshold;
+use crate::node_shutdown::config::GracefulShutdown;
 use k8s_openapi::api::core::v1::Taint;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
@@ -168,6 +169,8 @@ pub struct Config {
     /// Overrides [`Profile::self_fencing`], and requests self-fencing for all Pods that must not run
     /// twice; zero disables it even for Pods that request it.
     pub self_fencing: Option<Duration>,
+    /// Grace periods at a shutdown of the machine; `None` to ignore shutdowns.
+    pub graceful_shutdown: Option<GracefulShutdown>,
     /// Labels of the Node besides the well-known ones.
     pub labels: BTreeMap<String, String>,
     /// Taints with which the Node is registered.
@@ -207,6 +210,7 @@ impl Config {
             resolv_conf: "/etc/resolv.conf".into(),
             profile: Profile::default(),
             self_fencing: None,
+            graceful_shutdown: None,
             labels: BTreeMap::new(),
             taints: Vec::new(),
             capacity: BTreeMap::new(),

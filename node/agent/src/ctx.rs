@@ -6,6 +6,7 @@ use crate::events::Events;
 use crate::images::puller::ImagePuller;
 use crate::ip_allocator::IpAllocator;
 use crate::node::lease::NodeLease;
+use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::downward_api::DownwardApiContext;
 use crate::pod::host_port::HostPorts;
 use crate::resource_list::{self, ResourceList};
@@ -40,6 +41,7 @@ pub(crate) struct Ctx {
     pub(crate) objects: Arc<WatchedObjects>,
     pub(crate) csi: Drivers,
     pub(crate) lease: NodeLease,
+    pub(crate) node_shutdown: NodeShutdown,
     /// Resource usage, for the metrics endpoints.
     pub(crate) usage: Arc<NodeUsage>,
     pub(crate) allocatable: ResourceList,

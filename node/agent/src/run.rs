@@ -12,6 +12,7 @@ use crate::ip_allocator::IpAllocator;
 use crate::node::lease::NodeLease;
 use crate::node::status_report::StatusReporter;
 use crate::node::{machine, object, registration, routes};
+use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::admission::NodeCapacity;
 use crate::pod::host_port::HostPorts;
 use crate::pod::manager::PodManager;
@@ -142,6 +143,7 @@ impl Local {
             tokio::join!(
                 workers.watch_runtime(),
                 static_pods.run(),
+                Box::pin(crate::node_shutdown::run(&ctx, &workers.manager)),
                 lease_expiry::run_hooks(&ctx, &workers.manager),
                 follow_routes(&ctx, peers.as_ref()),
                 import_images(&ctx),
@@ -220,6 +222,7 @@ async fn context(
         services: informers.of(),
         images: Arc::new(images),
         lease: NodeLease::new(&*runtime),
+        node_shutdown: NodeShutdown::default(),
         usage: Arc::new(NodeUsage::new(runtime.clone())),
         allocatable: object::allocatable(&config, &capacity),
         min_oom_score_adj: machine::min_oom_score_adj(),

@@ -23,7 +23,7 @@ mod limit_ranger;
 mod lookup;
 mod matching;
 mod namespace_lifecycle;
-mod node_restriction;
+pub(crate) mod node_restriction;
 mod persistent_volume_claim_resize;
 mod plugin;
 mod pod_resize;

@@ -42,6 +42,11 @@ pub(crate) enum TaskResult {
     Fenced {
         container_id: String,
     },
+    /// The node shuts down, and the Pod has at most this time to stop.
+    NodeShutdown {
+        period: std::time::Duration,
+    },
+    NodeShutdownCancelled,
     /// Pull of a container's image; the error is the message for the status.
     ImagePull {
         container: String,

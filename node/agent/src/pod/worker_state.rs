@@ -102,6 +102,8 @@ pub(crate) enum TerminationCause {
     Rejected(Rejection),
     /// `activeDeadlineSeconds` are over.
     DeadlineExceeded,
+    /// The machine shuts down.
+    NodeShutdown,
     /// The Pod uses more local ephemeral storage than its limits allow.
     Evicted { message: String },
 }
@@ -111,11 +113,20 @@ impl TerminationCause {
         matches!(self, Self::Deleted | Self::ObjectGone)
     }
 
+    /// Message of the condition `DisruptionTarget`, if the node and not the Pod is the cause.
+    pub(crate) fn disruption(&self) -> Option<&str> {
+        match self {
+            Self::NodeShutdown => Some(NODE_SHUTDOWN_MESSAGE),
+            _ => None,
+        }
+    }
+
     /// Reason and message in the status of a Pod that has failed as a whole.
     pub(crate) fn failure(&self) -> Option<(&str, &str)> {
         match self {
             Self::Deleted | Self::ObjectGone => None,
             Self::Rejected(rejection) => Some((&rejection.reason, &rejection.message)),
+            Self::NodeShutdown => Some(("Terminated", NODE_SHUTDOWN_MESSAGE)),
             Self::DeadlineExceeded => Some((
                 "DeadlineExceeded",
                 "Pod was active on the node longer than the specified deadline",
@@ -125,6 +136,7 @@ impl TerminationCause {
     }
 }
 
+const NODE_SHUTDOWN_MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
 /// Reason in the status of an evicted Pod.
 pub(super) const EVICTED: &str = "Evicted";
 

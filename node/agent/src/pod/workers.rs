@@ -69,6 +69,7 @@ impl PodWorkers {
         let Some(NewPod { handle, runtime_pod, mut rejection }) = self.manager.set(pod) else {
             return;
         };
+        rejection = crate::node_shutdown::admit(&self.ctx, &handle).or(rejection);
         if let Some(rejection) = &mut rejection {
             let (reason, message) = (&rejection.reason, &mut rejection.message);
             self.ctx.events.pod(&handle.pod(), Type::Warning, reason, message);

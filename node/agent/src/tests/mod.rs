@@ -1,6 +1,7 @@
 //! An agent with the simulated runtime and an in-memory API server, in virtual time.
 
 mod node;
+mod node_shutdown;
 mod pods;
 mod resize;
 mod self_fencing;

@@ -5,7 +5,7 @@
 
 mod certificate_signing_request;
 mod claim;
-mod node;
+pub(crate) mod node;
 mod pod;
 mod pod_certificate_request;
 mod token;

@@ -82,7 +82,7 @@ fn forbidden(changed: BTreeSet<String>, why: &str) -> Result<(), String> {
 }
 
 /// Whether a node agent can't set a label.
-fn is_restricted(key: &str) -> bool {
+pub fn is_restricted(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
     let within = |parent: &str| domain == parent || domain.ends_with(&format!(".{parent}"));
     if within(ISOLATION_DOMAIN) {

@@ -49,7 +49,11 @@ pub(super) fn conditions(view: View, stored: &PodStatus, parts: &Parts) -> Vec<P
         ("PodScheduled", Verdict::of(true)),
     ];
     let stored = stored.conditions.as_deref().unwrap_or_default();
-    let own = own.into_iter().chain(resize(view)).chain(all_restarting(view, parts));
+    let own = own
+        .into_iter()
+        .chain(resize(view))
+        .chain(disruption(view))
+        .chain(all_restarting(view, parts));
     let mut conditions: Vec<PodCondition> =
         own.map(|(type_, verdict)| condition(view, type_, verdict, stored)).collect();
     let is_foreign = |old: &&PodCondition| {
@@ -77,6 +81,13 @@ fn all_restarting(view: View, parts: &Parts) -> Option<(&'static str, Verdict)> 
         },
     };
     Some(("AllContainersRestarting", verdict))
+}
+
+/// `DisruptionTarget`, by which the failure policy of a Job tells the node's fault from the Pod's.
+fn disruption(view: View) -> Option<(&'static str, Verdict)> {
+    let message = Some(view.state.termination.as_ref()?.cause.disruption()?.to_owned());
+    let reason = Some("TerminationByKubelet".to_owned());
+    Some(("DisruptionTarget", Verdict { is_true: true, reason, message }))
 }
 
 /// Conditions of a resize. They are true or absent.

@@ -11,6 +11,7 @@
 //! └──────────────────────────────────────────────────────────────────────────────┘
 //! ```
 
+mod node_shutdown;
 mod steps;
 
 use super::admission::Rejection;
@@ -165,6 +166,9 @@ impl Worker {
         let plan = self.plan();
         self.sync_probes();
         self.report(&plan);
+        if plan == Plan::Finished {
+            self.report_to_shutdown();
+        }
         match plan {
             Plan::Steps(steps) => {
                 for step in steps {
@@ -262,6 +266,8 @@ impl Worker {
             TaskResult::Fenced { container_id } => {
                 self.state.fenced.insert(container_id);
             }
+            TaskResult::NodeShutdown { period } => self.stop_for_shutdown(period),
+            TaskResult::NodeShutdownCancelled => self.resume_after_shutdown(),
             TaskResult::ImagePull { container, image, result } => {
                 image_pull::record_result(&mut self.state, &container, &image, *result);
             }
@@ -343,7 +349,9 @@ impl Worker {
     fn report(&self, plan: &Plan) {
         self.handle.set_runtime_pod(Arc::new(self.runtime_pod.clone()));
         let termination = self.state.termination.as_ref();
-        if termination.is_none_or(|one| one.cause != TerminationCause::ObjectGone) {
+        if termination.is_none_or(|one| one.cause != TerminationCause::ObjectGone)
+            && !self.is_suspended()
+        {
             let is_urgent = !matches!(plan, Plan::Steps(_));
             self.status_writer.write(self.status(), is_urgent);
         }
