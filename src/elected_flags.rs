@@ -45,6 +45,9 @@ pub(crate) struct ElectedFlags {
     /// Maximum lifetime of signed certificates.
     #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = crate::store::duration::parse)]
     cluster_signing_duration: Duration,
+    /// Time without a use after which a generated token Secret is invalidated; it is deleted after twice that time.
+    #[arg(long, value_name = "DURATION", default_value = "8760h", value_parser = crate::store::duration::parse)]
+    legacy_service_account_token_clean_up_period: Duration,
     /// Addons to disable: dns, local-storage, … Their objects are deleted. Must be the same on all masters.
     #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = PossibleValuesParser::new(controllers::addon_names()))]
     disable: Vec<String>,
@@ -104,6 +107,7 @@ impl ElectedFlags {
             root_ca_pem,
             signing: self.signing()?,
             signing_duration: self.cluster_signing_duration,
+            legacy_token_clean_up_period: self.legacy_service_account_token_clean_up_period,
             concurrency: self.concurrent_syncs,
             instance: instance.to_owned(),
             service_cidr,

@@ -165,6 +165,8 @@ pub struct Config {
     pub signing: Option<Signing>,
     /// Maximum lifetime of a signed certificate.
     pub signing_duration: Duration,
+    /// Time without a use after which a generated token Secret is invalidated.
+    pub legacy_token_clean_up_period: Duration,
     /// Workers per reconciler.
     pub concurrency: usize,
     /// Instance in events, for example `controllers-master-1`.
@@ -189,6 +191,7 @@ impl Default for Config {
             root_ca_pem: String::new(),
             signing: None,
             signing_duration: Duration::from_secs(365 * 24 * 3600),
+            legacy_token_clean_up_period: Duration::from_secs(365 * 24 * 3600),
             concurrency: 5,
             instance: "controllers".into(),
             terminated_pod_threshold: 12_500,

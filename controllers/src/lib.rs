@@ -41,7 +41,7 @@ mod storage;
 #[cfg(test)]
 mod testing;
 
-pub use addons::{addon_names, dns_address};
+pub use addons::{addon_names, dns_address, metrics::METRICS_NODE_LABEL};
 pub use certificates::{node_recovery, serving_names};
 pub use config::{Autoscaling, Config, EvictionLimits, Profile, Signing};
 pub use error::Error;

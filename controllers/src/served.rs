@@ -68,7 +68,7 @@ fn is_established(definition: &CustomResourceDefinition) -> bool {
     all.any(|one| one.type_ == "Established" && one.status == "True")
 }
 
-fn from_facts(one: &api::facts::Resource) -> Resource {
+pub(crate) fn from_facts(one: &api::facts::Resource) -> Resource {
     Resource {
         group: one.group.into(),
         version: one.version.into(),

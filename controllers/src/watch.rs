@@ -116,6 +116,13 @@ impl<'a> Watch<'a> {
         }));
     }
 
+    /// Reconciles a key when the controller starts.
+    pub(crate) fn at_start(&self, key: Key) {
+        if let Some(queue) = self.queue.as_ref().and_then(Weak::upgrade) {
+            queue.add(key);
+        }
+    }
+
     /// Reconciles objects of this kind when they change.
     pub(crate) fn primary<K: Kind>(&mut self) {
         self.maps::<K>(|_, object| vec![Key::of(object)]);

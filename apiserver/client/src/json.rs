@@ -27,6 +27,7 @@ use k8s_openapi::{
             CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment,
             VolumeAttributesClass,
         },
+        storagemigration::v1::StorageVersionMigration,
     },
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
@@ -101,6 +102,7 @@ types_with_json![
     ServiceCIDR,
     StatefulSet,
     StorageClass,
+    StorageVersionMigration,
     ValidatingAdmissionPolicy,
     Value,
     VolumeAttachment,

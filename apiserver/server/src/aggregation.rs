@@ -9,6 +9,7 @@ mod authentication_trust;
 mod availability;
 pub(crate) mod documents;
 mod front_proxy;
+mod metrics_addon;
 pub(crate) mod openapi;
 pub(crate) mod proxy;
 mod registry;
@@ -35,6 +36,10 @@ pub(crate) fn start(
     let (storage, backends) = (registry.storage.clone(), registry.backends.clone());
     let following = follow::follow(storage.clone(), prefix, registry.clone(), shutdown.clone());
     stdx::task::spawn("api-services", following);
+    let route = registry::AddonRoute(registry.clone());
+    let following =
+        follow::follow(storage.clone(), registry::AddonRoute::key(), route, shutdown.clone());
+    stdx::task::spawn("metrics-addon", following);
     let renewing = front_proxy::run(config, storage, backends, loopback, shutdown.clone());
     stdx::task::spawn("front-proxy", renewing);
     let checking = availability::run(registry.clone(), shutdown.clone());

@@ -83,12 +83,20 @@ async fn write_missing(server: &ServerState) -> Result<Option<usize>, Error> {
 
 /// Annotation of roles and bindings that are auto-reconciled.
 const AUTO_UPDATE: &str = "/metadata/annotations/rbac.authorization.kubernetes.io~1autoupdate";
+/// Annotation with the day since which uses of tokens are recorded. Earlier releases have its ConfigMap, but record none.
+const TRACKED_SINCE: &str = "trireme.dev/tracked-since";
 
-/// Adds missing rules and subjects to a stored role or binding; `None` if it is complete, or excluded from
-/// auto-reconciliation.
+/// Adds missing rules and subjects to a stored role or binding, and [`TRACKED_SINCE`] to its ConfigMap; `None` if the
+/// object is complete, or excluded from auto-reconciliation.
 fn reconcile(stored: &[u8], wanted: &[u8]) -> Option<bytes::Bytes> {
     let (mut object, wanted): (Value, Value) =
         (serde_json::from_slice(stored).ok()?, serde_json::from_slice(wanted).ok()?);
+    if let Some(today) = wanted["metadata"]["annotations"].get(TRACKED_SINCE)
+        && object["metadata"]["annotations"][TRACKED_SINCE].is_null()
+    {
+        object["metadata"]["annotations"][TRACKED_SINCE] = today.clone();
+        return Some(document::encode(&object));
+    }
     let rbac = fields::text(&wanted, "/apiVersion").starts_with("rbac.authorization.k8s.io/");
     let aggregated = fields::has(&wanted, "/aggregationRule");
     if !rbac || aggregated || fields::text(&object, AUTO_UPDATE) == "false" {
@@ -155,6 +163,7 @@ fn configure(server: &ServerState, kind: &Kind, mut object: Value) -> Option<Val
         ("configmaps", _) => {
             let today = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
             fields::set(&mut object, "/data", json!({"since": today}));
+            object["metadata"]["annotations"][TRACKED_SINCE] = today.into();
         }
         ("services", _) => apiservers::service(&server.config, &mut object),
         ("ipaddresses", _) => {

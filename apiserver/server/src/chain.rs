@@ -242,7 +242,9 @@ async fn authorized(
     let aggregated = match info.prefix.as_str() {
         // An APIService for their group must not take the nodes' Leases away.
         "apis" if crate::inflight::is_node_lease(&info) => None,
-        "apis" => server.aggregation.find(&info.group, &info.version),
+        "apis" => server.aggregation.find(&info.group, &info.version).or_else(|| {
+            server.aggregation.addon(&info.group, &info.version).filter(|_| info.is_resource)
+        }),
         _ => aggregation::openapi::server_of(&server.aggregation, &info.path),
     };
     if let Some(service) = aggregated {

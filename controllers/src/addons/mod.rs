@@ -9,6 +9,7 @@
 mod dns;
 pub(crate) mod dns_spread;
 mod local_storage;
+pub(crate) mod metrics;
 mod node_recovery;
 mod rbac;
 mod tls_bootstrap;
@@ -69,6 +70,7 @@ pub(crate) const ADDONS: &[&Addon] = &[
     // One per line.
     &dns::ADDON,
     &local_storage::DEF,
+    &metrics::ADDON,
     &node_recovery::ADDON,
     &tls_bootstrap::ADDON,
 ];
@@ -89,7 +91,7 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
     let applied = ADDONS.iter().map(|addon| async {
         let is_disabled = ctx.config.disabled_addons.iter().any(|name| name == addon.name);
         let mut failures = stdx::FailureLog::new(format!("applying addon {}", addon.name));
-        while let Err(error) = apply(&ctx, addon, is_disabled).await {
+        while let Err(error) = apply(&ctx, (addon.objects)(&ctx.config), is_disabled).await {
             failures.failed(stdx::chain(&error));
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -100,8 +102,8 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
 }
 
 /// Applies the objects of an addon as this release defines them, or deletes them.
-async fn apply(ctx: &Ctx, addon: &Addon, is_disabled: bool) -> Result<(), Error> {
-    for object in (addon.objects)(&ctx.config) {
+async fn apply(ctx: &Ctx, objects: Vec<Object>, is_disabled: bool) -> Result<(), Error> {
+    for object in objects {
         let path = object.path();
         let current = ctx.client.request(Method::GET, &path, None).await;
         let current = current.ignore_not_found("get an addon's object")?;

@@ -3,6 +3,7 @@
 pub(crate) mod csr_approving;
 pub(crate) mod csr_cleaner;
 pub(crate) mod csr_signing;
+pub(crate) mod kube_apiserver_serving_clustertrustbundle_publisher;
 pub mod node_recovery;
 pub(crate) mod pod_certificate_request_cleaner;
 pub mod serving_names;

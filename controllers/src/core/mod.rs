@@ -1,6 +1,7 @@
 //! Controllers of the core group: namespaces, ServiceAccounts, protection of volumes, quotas, and
 //! the garbage collection of Pods.
 
+pub(crate) mod legacy_serviceaccount_token_cleaner;
 pub(crate) mod namespace;
 pub(crate) mod persistentvolume_protection;
 pub(crate) mod persistentvolumeclaim_protection;

@@ -49,7 +49,7 @@ fn watch(watch: &mut Watch<'_>) {
 }
 
 /// Name of the ServiceAccount that a token Secret is for.
-fn account(secret: &Secret) -> Option<&str> {
+pub(super) fn account(secret: &Secret) -> Option<&str> {
     if secret.type_.as_deref() != Some(TYPE) {
         return None;
     }

@@ -6,6 +6,7 @@
 //! Verified tokens are cached for [`CACHE_TTL`], because verification takes a signature check and up to three reads.
 
 mod legacy;
+mod tracking;
 
 use async_trait::async_trait;
 use base64::Engine;
@@ -323,6 +324,9 @@ impl Tokens {
             let same = fields::text(&object, "/metadata/uid") == wanted.uid;
             if !same || ended(&object, now) {
                 return Err(Invalid(gone()));
+            }
+            if fields::text(&object, "type") == "kubernetes.io/service-account-token" {
+                tracking::used(&self.storage, &object).await?;
             }
         }
         if ended(&account, now) {

@@ -4,12 +4,14 @@ use api::fields;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-use super::Registry;
+use super::{Registry, metrics_addon};
 
 /// Versions of the aggregated groups, best first.
 pub(crate) fn groups(registry: &Registry) -> BTreeMap<String, Vec<String>> {
     let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for service in registry.all().iter() {
+    let addon =
+        metrics_addon::VERSIONS.map(|version| registry.addon(metrics_addon::GROUP, version));
+    for service in registry.all().iter().chain(addon.iter().flatten()) {
         groups.entry(service.group.clone()).or_default().push(service.version.clone());
     }
     groups
@@ -25,6 +27,11 @@ pub(crate) fn group(registry: &Registry, name: &str) -> Option<Value> {
     Some(group)
 }
 
+/// `/apis/GROUP/VERSION`, if the metrics addon serves it.
+pub(crate) fn addon_resources(registry: &Registry, group: &str, version: &str) -> Option<Value> {
+    registry.addon(group, version).map(|_| metrics_addon::resource_list(version))
+}
+
 /// Groups as items of the aggregated discovery document.
 pub(crate) fn aggregated(registry: &Registry) -> Vec<Value> {
     let resources = registry.resources.lock().clone();
@@ -32,7 +39,8 @@ pub(crate) fn aggregated(registry: &Registry) -> Vec<Value> {
         let versions: Vec<Value> = versions
             .into_iter()
             .map(|version| {
-                let list = resources.get(&format!("{version}.{group}"));
+                let addon = addon_resources(registry, &group, &version);
+                let list = resources.get(&format!("{version}.{group}")).or(addon.as_ref());
                 let freshness = if list.is_some() { "Current" } else { "Stale" };
                 let list =
                     list.map(|list| resource_items(list, &group, &version)).unwrap_or_default();

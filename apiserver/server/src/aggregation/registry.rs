@@ -1,7 +1,7 @@
 //! APIServices that other servers serve, in step with the store.
 
 use api::fields;
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
+use super::metrics_addon;
 use crate::backend::{Backend, Place, Pool};
-use crate::storage::{Event, Item, Shared, follow};
+use crate::storage::{Event, Item, Shared, follow, keys};
 
 /// Port of a service that names none.
 const DEFAULT_PORT: i64 = 443;
@@ -55,18 +56,36 @@ pub(crate) struct Registry {
     /// Their OpenAPI documents, by APIService.
     pub(super) openapi: Mutex<BTreeMap<String, Arc<Documents>>>,
     pub(super) changed: Notify,
+    addon: ArcSwapOption<Backend>,
 }
 
 impl Registry {
     pub(crate) fn new(storage: Shared, backends: Arc<Pool>) -> Self {
-        let (by_name, services, resources, openapi, changed) = Default::default();
-        Self { storage, backends, by_name, services, resources, openapi, changed }
+        let (by_name, services, resources, openapi, changed, addon) = Default::default();
+        Self { storage, backends, by_name, services, resources, openapi, changed, addon }
     }
 
     /// The APIService of a group-version.
     pub(crate) fn find(&self, group: &str, version: &str) -> Option<Arc<Service>> {
         let services = self.services.load();
         services.iter().find(|one| one.group == group && one.version == version).cloned()
+    }
+
+    /// The [metrics addon](metrics_addon), if it serves this group-version.
+    pub(crate) fn addon(&self, group: &str, version: &str) -> Option<Arc<Service>> {
+        if group != metrics_addon::GROUP
+            || !metrics_addon::VERSIONS.contains(&version)
+            || self.services.load().iter().any(|one| one.group == group)
+        {
+            return None;
+        }
+        Some(Arc::new(Service {
+            name: metrics_addon::NAME.to_owned(),
+            group: group.to_owned(),
+            version: version.to_owned(),
+            backend: Arc::unwrap_or_clone(self.addon.load_full()?),
+            priority: (0, 0),
+        }))
     }
 
     /// All APIServices, best first.
@@ -107,6 +126,31 @@ impl follow::Follower for Arc<Registry> {
         by_name.extend(new);
         if !same {
             self.set(&by_name);
+        }
+    }
+}
+
+/// Follower of the ConfigMap of the [metrics addon](metrics_addon).
+pub(super) struct AddonRoute(pub(super) Arc<Registry>);
+
+impl AddonRoute {
+    pub(super) fn key() -> bytes::Bytes {
+        keys::object(&keys::folder("", "configmaps"), metrics_addon::NAMESPACE, metrics_addon::NAME)
+    }
+
+    fn set(&self, stored: Option<&[u8]>) {
+        self.0.addon.store(stored.and_then(metrics_addon::backend).map(Arc::new));
+    }
+}
+
+impl follow::Follower for AddonRoute {
+    fn replace(&self, items: Vec<Item>) {
+        self.set(items.iter().find(|item| item.key == Self::key()).map(|item| &item.value[..]));
+    }
+
+    fn change(&self, event: Event) {
+        if event.key == Self::key() {
+            self.set(event.value.as_deref());
         }
     }
 }

@@ -168,7 +168,10 @@ fn document(request: &Request, parts: &[&str]) -> Option<Value> {
         ["apis", group] => documents::group(&server.kinds.load(), group)
             .or_else(|| aggregation::documents::group(&server.aggregation, group)),
         ["api", version] => api::discovery::resource_list("", version),
-        ["apis", group, version] => documents::resource_list(&server.kinds.load(), group, version),
+        ["apis", group, version] => documents::resource_list(&server.kinds.load(), group, version)
+            .or_else(|| {
+                aggregation::documents::addon_resources(&server.aggregation, group, version)
+            }),
         _ => None,
     }
 }

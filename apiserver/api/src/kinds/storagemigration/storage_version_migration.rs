@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, list, text},
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
     status::{Errors, Path, ordered_as},
     table::row::Row,
@@ -18,7 +18,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
-    no_effect: Some(NoEffect::object("no object is written anew")),
     ..KindDef::DEFAULT
 };
 

@@ -12,8 +12,6 @@ use crate::storage::{self, keys};
 use crate::{document, fields};
 
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
-/// Label with which upstream disables unused tokens.
-const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 
 /// Returns the user of a token whose signature is verified.
 pub(super) async fn user(
@@ -44,11 +42,7 @@ pub(super) async fn user(
     if real != uid {
         return Err(Invalid(format!("ServiceAccount UID ({real}) does not match claim ({uid})")));
     }
-    if secret["metadata"]["labels"][INVALID_SINCE].as_str().is_some_and(|date| !date.is_empty()) {
-        return Err(Invalid(format!(
-            "the token in secret {namespace}/{secret_name} has been marked invalid by the label {INVALID_SINCE}"
-        )));
-    }
+    super::tracking::used(storage, &secret).await?;
     let groups = account_groups(namespace);
     Ok(UserInfo { name: subject.to_owned(), uid: uid.to_owned(), groups, ..UserInfo::default() })
 }

@@ -1,0 +1,1 @@
+//! Server of the resource metrics API, `metrics.k8s.io`, for `kubectl top` and autoscalers.

@@ -1,0 +1,1 @@
+//! Device plugins of a node: upstream's `pkg/kubelet/cm/devicemanager`.
