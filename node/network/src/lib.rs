@@ -11,6 +11,7 @@
 //! namespace instead of the host's.
 
 mod address;
+pub mod cni;
 mod error;
 mod host;
 mod ipam;
@@ -80,6 +81,16 @@ impl Network {
         Ok(lease.into_address(&self.inner.config))
     }
 
+    /// Assigns an address to a pod that an engine will connect through [`cni`]. Idempotent.
+    pub fn reserve(&self, uid: &str, name: &str) -> Result<PodAddress, Error> {
+        Ok(self.inner.state.lock().acquire(uid, name)?.into_address(&self.inner.config))
+    }
+
+    /// Configuration with which [`cni`] connects pods to this network.
+    pub fn cni_configuration(&self) -> serde_json::Value {
+        cni::configuration(&self.inner.config)
+    }
+
     /// Removes a pod's interface and releases its address. Succeeds if the pod is unknown.
     pub async fn teardown_pod(&self, uid: &str) -> Result<(), Error> {
         let Some(lease) = self.inner.state.lock().get(uid) else { return Ok(()) };
@@ -113,9 +124,10 @@ impl Network {
 
     async fn add_local_routes(&self) -> Result<(), Error> {
         let (netlink, config) = (link::Netlink::open()?, &self.inner.config);
+        let reloaded = self.inner.state.lock().reload();
         let leases = self.inner.state.lock().leases();
         let to_pods = pod::restore_routes(&netlink, config, &leases).await;
-        to_pods.and(host::add_routes(&netlink, config).await)
+        to_pods.and(host::add_routes(&netlink, config).await).and(reloaded)
     }
 
     /// Stream of the changes after which routes may be missing.
@@ -128,10 +140,11 @@ impl Network {
     pub async fn reclaim(&self, alive: &HashSet<String>) -> Result<(), Error> {
         let uids = self.inner.state.lock().uids();
         for uid in uids {
-            if !alive.contains(&uid) {
+            if !alive.contains(&uid) && !uid.starts_with(cni::KEY_PREFIX) {
                 self.teardown_pod(&uid).await?;
             }
         }
+        self.inner.state.lock().reload()?;
         let known = self.inner.state.lock().interfaces();
         host::remove_unknown_interfaces(&known).await
     }

@@ -94,7 +94,7 @@ async fn run_on_thread<T: Send + 'static>(
 }
 
 /// Brings up the loopback interface of a new namespace.
-async fn set_up_loopback(path: &Path) -> Result<(), Error> {
+pub(crate) async fn set_up_loopback(path: &Path) -> Result<(), Error> {
     enter(path, || {
         link::block_on(async {
             let netlink = Netlink::open()?;

@@ -23,11 +23,11 @@ use std::{
 };
 
 /// Default gateway of pods.
-const POD_GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
+pub(crate) const POD_GATEWAY: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
 /// Hardware address of the host's end of every veth pair.
 const HOST_MAC: [u8; 6] = [0xee; 6];
 /// Name of the interface in a pod.
-const POD_INTERFACE: &str = "eth0";
+pub(crate) const POD_INTERFACE: &str = "eth0";
 
 /// Hardware address of a pod: a locally administered one that contains its IP address.
 fn pod_mac(ip: Ipv4Addr) -> [u8; 6] {

@@ -2,6 +2,7 @@
 
 use crate::{Config, Error, PodAddress, ipam::Pool};
 use ipnet::Ipv4Net;
+use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashSet},
@@ -48,22 +49,43 @@ impl State {
     pub(crate) fn open(config: &Config) -> Result<Self, Error> {
         let dir = &config.state_dir;
         fs::create_dir_all(dir).map_err(Error::io("create directory", dir))?;
-        let path = dir.join("addresses.json");
-        let file: AddressFile = match fs::read(&path) {
+        let (path, range) = (dir.join("addresses.json"), config.pod_cidr);
+        let mut state = Self { path, range, pool: Pool::new(range), file: AddressFile::default() };
+        state.reload()?;
+        Ok(state)
+    }
+
+    /// Reads the changes of other processes: the agent and the CNI plugin share the file.
+    pub(crate) fn reload(&mut self) -> Result<(), Error> {
+        let path = &self.path;
+        let file: AddressFile = match fs::read(path) {
             // Left by a power failure, after which no pod is running.
-            Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => AddressFile::default(),
+            Ok(bytes) if bytes.iter().all(|byte| *byte == 0) => return Ok(()),
             Ok(bytes) => serde_json::from_slice(&bytes)
-                .map_err(|error| Error::io("read", &path)(error.into()))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => AddressFile::default(),
-            Err(error) => return Err(Error::io("read", &path)(error)),
+                .map_err(|error| Error::io("read", path)(error.into()))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(Error::io("read", path)(error)),
         };
-        let mut pool = Pool::new(config.pod_cidr);
-        file.pods.values().for_each(|lease| pool.mark(lease.ip));
-        Ok(Self { path, range: config.pod_cidr, pool, file })
+        self.file.pods.values().for_each(|lease| self.pool.release(lease.ip));
+        file.pods.values().for_each(|lease| self.pool.mark(lease.ip));
+        self.file = file;
+        Ok(())
+    }
+
+    /// Excludes other processes, and reads their changes.
+    fn lock_for_change(&mut self) -> Result<Flock<fs::File>, Error> {
+        let dir = stdx::file::parent(&self.path);
+        let lock = |file: fs::File| {
+            Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into())
+        };
+        let lock = fs::File::open(dir).and_then(lock).map_err(Error::io("lock", dir))?;
+        self.reload()?;
+        Ok(lock)
     }
 
     /// Returns the lease of a pod. Creates it if necessary.
     pub(crate) fn acquire(&mut self, uid: &str, name: &str) -> Result<Lease, Error> {
+        let _lock = self.lock_for_change()?;
         if let Some(lease) = self.file.pods.get(uid) {
             return Ok(lease.clone());
         }
@@ -80,6 +102,7 @@ impl State {
 
     /// Releases a pod's address.
     pub(crate) fn release(&mut self, uid: &str) -> Result<(), Error> {
+        let _lock = self.lock_for_change()?;
         let Some(lease) = self.file.pods.remove(uid) else { return Ok(()) };
         self.pool.release(lease.ip);
         self.save()

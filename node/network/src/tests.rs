@@ -3,6 +3,8 @@
 //!
 //! Needs root; skipped without it.
 
+mod plugin;
+
 use super::*;
 use crate::link::{Netlink, block_on};
 use futures::StreamExt;

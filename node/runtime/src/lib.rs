@@ -121,6 +121,7 @@ pub struct Driver {
 /// All drivers; the first one is the default.
 pub const DRIVERS: &[Driver] = &[
     Driver { name: "oci", about: "containers by runc or another OCI runtime", open: oci::open },
+    Driver { name: "cri", about: "containers by containerd or CRI-O", open: cri::open },
     Driver { name: "simulated", about: "pods without containers", open: simulated::open },
 ];
 

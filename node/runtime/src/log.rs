@@ -110,19 +110,26 @@ impl Writer {
 
     /// Renames the current file and deletes the oldest ones.
     fn rotate(&mut self) -> io::Result<()> {
-        let stamp = jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S%.6f").to_string();
-        let mut rotated_path = self.path.clone().into_os_string();
-        rotated_path.push(format!(".{stamp}"));
-        fs::rename(&self.path, &rotated_path)?;
+        rename_current(&self.path)?;
         self.file = open_for_append(&self.path)?;
         self.written = 0;
-        let old = rotated(&self.path);
-        let keep = self.max_files.saturating_sub(1);
-        for path in old.iter().take(old.len().saturating_sub(keep)) {
-            fs::remove_file(path)?;
-        }
-        Ok(())
+        remove_oldest(&self.path, self.max_files)
     }
+}
+
+/// Makes the current file of a log a rotated one; returns its new path.
+pub(crate) fn rename_current(path: &Path) -> io::Result<PathBuf> {
+    let stamp = jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S%.6f").to_string();
+    let mut rotated_path = path.as_os_str().to_owned();
+    rotated_path.push(format!(".{stamp}"));
+    fs::rename(path, &rotated_path)?;
+    Ok(rotated_path.into())
+}
+
+/// Deletes rotated files until the log has at most `max_files`, the current one included.
+pub(crate) fn remove_oldest(path: &Path, max_files: usize) -> io::Result<()> {
+    let (old, keep) = (rotated(path), max_files.saturating_sub(1));
+    old.iter().take(old.len().saturating_sub(keep)).try_for_each(fs::remove_file)
 }
 
 /// Rotated files of a log, oldest first.

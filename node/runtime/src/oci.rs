@@ -26,6 +26,9 @@ mod users;
 pub use cleanup::cleanup;
 pub(crate) use create::CREATE_FAILED_EXIT_CODE;
 pub use handlers::is_kernel_at_least;
+pub(crate) use sandbox::NETWORK_SYSCTLS;
+pub(crate) use spec::READ_ONLY_PATHS;
+pub(crate) use spec::masked_paths;
 
 use crate::error::Doing;
 use crate::shim::{

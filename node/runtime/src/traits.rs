@@ -79,6 +79,10 @@ pub trait Containers: Send + Sync + 'static {
     async fn update_pod_sandbox(&self, id: &str, resources: &Resources) -> Result<()>;
     /// Lists all sandboxes, also those of earlier runs.
     async fn list_pod_sandboxes(&self) -> Result<Vec<Sandbox>>;
+    /// Whether a sandbox is known to be no longer ready. That of an engine ends with its pause process.
+    fn has_sandbox_ended(&self, _id: &str) -> bool {
+        false
+    }
 
     /// Creates a container without starting it. Returns its id.
     async fn create_container(&self, sandbox: &str, config: ContainerConfig) -> Result<String>;

@@ -78,7 +78,10 @@ impl PodCgroups {
 
     /// Removes the cgroups of all Pods of the node and kills their processes.
     pub async fn remove_all(&self) {
-        self.remove_path(&self.translate(&self.root)).await;
+        let path = self.translate(&self.root);
+        if self.hierarchy.exists(&path) {
+            self.remove_path(&path).await;
+        }
     }
 
     async fn remove_path(&self, path: &str) {

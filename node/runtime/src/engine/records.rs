@@ -40,6 +40,13 @@ impl<T: Clone + Serialize + DeserializeOwned> Records<T> {
         self.cache.lock().get(key).cloned()
     }
 
+    /// Whether a record may exist, also one that this process has not read.
+    pub fn exists(&self, key: &str) -> bool {
+        self.cache.lock().contains_key(key)
+            || found(fs::read(self.path(key)))
+                .map_or(true, |bytes| bytes.is_some_and(|json| json.starts_with(b"{")))
+    }
+
     pub fn all(&self) -> Vec<T> {
         self.select(|record| Some(record.clone()))
     }

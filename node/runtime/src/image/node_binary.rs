@@ -50,7 +50,7 @@ pub fn name() -> String {
 
 /// Whether a reference denotes the node's binary, and is never pulled. That holds for all tags of
 /// the repository, so that addons run on nodes of another version than the masters.
-pub(super) fn is_reserved(image: &registry::Reference) -> bool {
+pub(crate) fn is_reserved(image: &registry::Reference) -> bool {
     image.name() == REPOSITORY || reference::parse(SHORT_NAME).is_ok_and(|short| short == *image)
 }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// Sysctls of every pod's own network namespace, as containerd and Docker set them: any user may
 /// listen on low ports and ping. Sysctls of the pod are applied after them.
-const NETWORK_SYSCTLS: [(&str, &str); 2] =
+pub(crate) const NETWORK_SYSCTLS: [(&str, &str); 2] =
     [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
 
 impl Inner {

@@ -32,7 +32,7 @@ const MASKED_PATHS: &[&str] = &[
 ];
 
 /// Paths that are read-only in containers.
-const READ_ONLY_PATHS: &[&str] =
+pub(crate) const READ_ONLY_PATHS: &[&str] =
     &["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// Default search path, if neither image nor pod set one.
@@ -222,7 +222,7 @@ impl SpecInput<'_> {
 }
 
 /// [`MASKED_PATHS`] and each CPU's thermal counters, as in upstream's `pkg/securitycontext`.
-fn masked_paths() -> Vec<PathBuf> {
+pub(crate) fn masked_paths() -> Vec<PathBuf> {
     let cpus = std::fs::read_dir("/sys/devices/system/cpu").into_iter().flatten().flatten();
     let counters = cpus.map(|cpu| cpu.path().join("thermal_throttle")).filter(|path| path.exists());
     MASKED_PATHS.iter().map(PathBuf::from).chain(counters).collect()
