@@ -55,7 +55,8 @@ pub(crate) async fn run(ctx: &Ctx, manager: &PodManager) {
             };
             let exceeded = limited.and_then(|_| ephemeral_storage::exceeded_limit(&pod, &usage));
             if let Some(message) = exceeded {
-                handle.send(TaskResult::StorageLimitExceeded { message });
+                let grace = ephemeral_storage::EVICTION_GRACE;
+                handle.send(TaskResult::Evict { message, grace, is_disruption: false });
             }
             handle.set_disk_usage(Arc::new(usage));
         }

@@ -32,6 +32,16 @@ pub(crate) fn milli_value_of(list: Option<&ResourceList>, name: &str) -> Option<
     list?.get(name).map(milli_value)
 }
 
+/// A quantity as the API server returns it: `1500000` with a binary format becomes `1500k`.
+pub(crate) fn as_stored(amount: Exact) -> Quantity {
+    Quantity(Exact::of_validated(&amount.to_string()).to_string())
+}
+
+/// Page size in bytes of a resource such as `hugepages-2Mi`; `None` for other resources.
+pub(crate) fn huge_page_size(name: &str) -> Option<u64> {
+    name.strip_prefix("hugepages-")?.parse::<Exact>().ok()?.value().try_into().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,7 @@
 //! The OCI runtime creates the cgroups of containers; this module creates their parents and reads
 //! both.
 
+pub mod huge_pages;
 mod usage;
 
 use crate::Resources;
@@ -72,9 +73,20 @@ impl Hierarchy {
         }
     }
 
-    /// Creates a group and sets its limits. Limits without a controller on this machine are
-    /// ignored.
+    /// Creates a pod's group and sets its limits. It gets only the huge pages that it has a limit
+    /// for and, in version 2, no swap. Limits without a controller on this machine are ignored.
     pub fn create(&self, group: &str, resources: &Resources) -> io::Result<()> {
+        self.create_group(group)?;
+        self.write("memory", group, "memory.swap.max", "0")?;
+        let mut resources = resources.clone();
+        for size in huge_pages::pools().into_keys() {
+            resources.huge_pages.entry(huge_pages::size_name(size)).or_default();
+        }
+        self.set_limits(group, &resources)
+    }
+
+    /// Creates a group for other groups, and its ancestors.
+    pub fn create_group(&self, group: &str) -> io::Result<()> {
         match self {
             Self::V2(root) => delegate_controllers(&create_v2_group(root, group)?)?,
             Self::V1(mounts) => {
@@ -87,20 +99,31 @@ impl Hierarchy {
                 }
             }
         }
-        self.set_limits(group, resources)
+        Ok(())
     }
 
     /// Sets the limits of a group. Limits without a controller on this machine are ignored.
     pub fn set_limits(&self, group: &str, resources: &Resources) -> io::Result<()> {
         for (controller, file, value) in self.settings(resources) {
-            if let Some(dir) = self.dir(controller, group) {
-                let path = dir.join(file);
-                if path.exists() {
-                    fs::write(path, value)?;
-                }
+            self.write(controller, group, file, &value)?;
+        }
+        let limit = if matches!(self, Self::V2(_)) { "max" } else { "limit_in_bytes" };
+        for (size, bytes) in &resources.huge_pages {
+            // With the limit on reservations `mmap` fails; the other one alone sends SIGBUS later.
+            for file in [format!("hugetlb.{size}.{limit}"), format!("hugetlb.{size}.rsvd.{limit}")]
+            {
+                self.write("hugetlb", group, &file, &bytes.to_string())?;
             }
         }
         Ok(())
+    }
+
+    /// Writes a group's file, if it exists.
+    fn write(&self, controller: &str, group: &str, file: &str, value: &str) -> io::Result<()> {
+        let path = self.dir(controller, group).map(|dir| dir.join(file));
+        let written =
+            path.filter(|path| path.exists()).map_or(Ok(()), |path| fs::write(path, value));
+        written.map_err(|error| io::Error::new(error.kind(), format!("{file}={value}: {error}")))
     }
 
     /// Limits as (controller, file, value).
@@ -195,7 +218,7 @@ impl Hierarchy {
 }
 
 /// Version 1 controllers in which pods get groups, besides cpuset.
-const V1_POD_CONTROLLERS: &[&str] = &["cpu", "cpuacct", "memory", "pids"];
+const V1_POD_CONTROLLERS: &[&str] = &["cpu", "cpuacct", "hugetlb", "memory", "pids"];
 
 /// Converts `cpu.shares` of version 1 to `cpu.weight` of version 2, with the formula of runc 1.3.2
 /// and later.
@@ -303,7 +326,8 @@ mod tests {
             let dir = root.path().join(group);
             fs::create_dir_all(&dir).unwrap();
             fs::write(dir.join("cgroup.controllers"), "memory pids cpu\n").unwrap();
-            for file in ["cpu.max", "cpu.weight", "memory.max", "pids.max"] {
+            let files = "cpu.max cpu.weight memory.max memory.swap.max pids.max hugetlb.2MB.max";
+            for file in files.split(' ') {
                 fs::write(dir.join(file), "max").unwrap();
             }
         }
@@ -320,6 +344,7 @@ mod tests {
             cpu_period: 100_000,
             memory_bytes: 64 << 20,
             pids: 100,
+            huge_pages: [(huge_pages::size_name(2 << 20), 4 << 20)].into(),
             ..Resources::default()
         };
         v2.create("/node/pod", &resources).unwrap();
@@ -328,6 +353,8 @@ mod tests {
         assert_eq!(read("node/pod/cpu.weight"), "100");
         assert_eq!(read("node/pod/memory.max"), (64 << 20).to_string());
         assert_eq!(read("node/pod/pids.max"), "100");
+        assert_eq!(read("node/pod/memory.swap.max"), "0");
+        assert_eq!(read("node/pod/hugetlb.2MB.max"), "4194304");
         for group in ["", "node/", "node/pod/"] {
             assert_eq!(read(&format!("{group}cgroup.subtree_control")), "+cpu", "{group}");
         }

@@ -10,16 +10,17 @@
 //!
 //! An emptyDir in memory is limited by the size of its tmpfs.
 
-use super::spec;
+use super::{requirements, spec};
 use crate::node::machine::Disk;
 use api::quantity::{Format, Quantity};
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 use runtime::DiskUsage;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const RESOURCE: &str = "ephemeral-storage";
-/// Lowest priority of critical Pods, which are not evicted.
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+/// Grace period of Pods that a limit or a hard threshold evicts, whatever their spec says.
+pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 /// Parts of a Pod that have to be measured.
 #[derive(Debug, Default)]
@@ -66,7 +67,7 @@ pub(crate) fn all_parts(pod: &Pod) -> Measured<'_> {
 /// Parts of a Pod to measure for its limits; `None` if it has no limit or is not evicted.
 pub(crate) fn measured_parts(pod: &Pod) -> Option<Measured<'_>> {
     let spec = pod.spec.as_ref()?;
-    if spec::is_static(pod) || spec.priority.is_some_and(|value| value >= CRITICAL_PRIORITY) {
+    if spec::is_critical(pod) {
         return None;
     }
     let whole_pod = pod_limit(pod).is_some();
@@ -93,16 +94,15 @@ pub(crate) fn exceeded_limit(pod: &Pod, usage: &Usage) -> Option<String> {
             ));
         }
     }
-    let volumes = spec.volumes.iter().flatten().filter(|volume| is_ephemeral(volume));
-    let volumes = volumes.filter_map(|volume| Some(usage.volumes.get(&volume.name)?.used));
-    let containers = usage.containers.values().map(|container| container.layer + container.logs);
-    let used = volumes.chain(containers).fold(usage.hosts_file, |sum, part| sum + part).bytes;
+    let (layers, files) = layers_and_files(pod, usage);
+    let used = (layers + files).bytes;
     if let Some(limit) = pod_limit(pod).filter(|limit| is_over(used, *limit)) {
         return Some(format!(
             "Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "
         ));
     }
-    spec.containers.iter().find_map(|container| {
+    let sidecars = spec.init_containers.iter().flatten().filter(|init| spec::is_sidecar(init));
+    spec.containers.iter().chain(sidecars).find_map(|container| {
         let name = &container.name;
         let limit = limit(container).filter(|limit| !limit.is_zero())?;
         let used = usage.containers.get(name).copied().unwrap_or_default();
@@ -111,6 +111,16 @@ pub(crate) fn exceeded_limit(pod: &Pod, usage: &Usage) -> Option<String> {
             format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". ")
         })
     })
+}
+
+/// Usage of a Pod's writable layers, and of the rest of its local ephemeral storage.
+pub(crate) fn layers_and_files(pod: &Pod, usage: &Usage) -> (DiskUsage, DiskUsage) {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let volumes = volumes.filter(|volume| is_ephemeral(volume));
+    let volumes = volumes.filter_map(|volume| Some(usage.volumes.get(&volume.name)?.used));
+    let logs = usage.containers.values().map(|container| container.logs);
+    let layers = usage.containers.values().fold(DiskUsage::default(), |sum, one| sum + one.layer);
+    (layers, volumes.chain(logs).fold(usage.hosts_file, |sum, part| sum + part))
 }
 
 fn is_over(bytes: u64, limit: Quantity) -> bool {
@@ -140,31 +150,8 @@ fn limit(container: &Container) -> Option<Quantity> {
     Some(Quantity::of_validated(&limit.0))
 }
 
-/// The limit of a whole Pod: the sum of its containers and sidecars, or that of an init container
-/// and the sidecars before it, whichever is larger, plus the Pod's overhead.
 fn pod_limit(pod: &Pod) -> Option<Quantity> {
-    let spec = pod.spec.as_ref()?;
-    let mut sidecars = None;
-    let mut largest = None;
-    for init in spec.init_containers.iter().flatten() {
-        let together = sum(sidecars, limit(init));
-        if spec::is_sidecar(init) {
-            sidecars = together;
-        }
-        largest = largest.max(together);
-    }
-    let containers = spec.containers.iter().map(limit).fold(sidecars, sum);
-    let limit = containers.max(largest)?;
-    let overhead = spec.overhead.as_ref().and_then(|all| all.get(RESOURCE));
-    let overhead = overhead.filter(|_| !limit.is_zero());
-    Some(overhead.map_or(limit, |more| limit.plus(Quantity::of_validated(&more.0))))
-}
-
-fn sum(one: Option<Quantity>, other: Option<Quantity>) -> Option<Quantity> {
-    match (one, other) {
-        (Some(one), Some(other)) => Some(one.plus(other)),
-        _ => one.or(other),
-    }
+    Some(Quantity::of_validated(&requirements::limits(pod).get(RESOURCE)?.0))
 }
 
 #[cfg(test)]
@@ -251,7 +238,7 @@ mod tests {
         assert_eq!(parts(spec.clone()), Some(("free".into(), false)));
         spec["containers"][0] = container("c", Some("1Mi"));
         assert_eq!(parts(spec.clone()), Some(("free zero map".into(), true)));
-        spec["priority"] = CRITICAL_PRIORITY.into();
+        spec["priority"] = spec::CRITICAL_PRIORITY.into();
         assert_eq!(parts(spec), None, "critical Pods are not evicted");
     }
 }

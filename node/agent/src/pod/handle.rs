@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use runtime::Image;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -44,7 +45,7 @@ pub(crate) enum TaskResult {
     },
     /// The node shuts down, and the Pod has at most this time to stop.
     NodeShutdown {
-        period: std::time::Duration,
+        period: Duration,
     },
     NodeShutdownCancelled,
     /// Pull of a container's image; the error is the message for the status.
@@ -53,10 +54,14 @@ pub(crate) enum TaskResult {
         image: String,
         result: Box<Result<Image, String>>,
     },
-    /// The Pod uses more local ephemeral storage than its limits allow.
-    StorageLimitExceeded {
+    /// The Pod exceeds its limits of local storage or, as a disruption, the node is short of a resource.
+    Evict {
         message: String,
+        grace: Duration,
+        is_disruption: bool,
     },
+    /// The node needs the disk space of a Pod that has ended.
+    RemoveDeadContainers,
 }
 
 pub(crate) struct PodHandle {

@@ -153,7 +153,7 @@ fn actuate_resources(view: View, draft: &mut Draft) {
         // Other Pods may have released resources by then.
         draft.wake_at(view.now + resize::RETRY_INTERVAL);
     }
-    if resize.actuated.is_empty() || !view.state.stopping.is_empty() {
+    if !resize.is_in_progress() || !view.state.stopping.is_empty() {
         return;
     }
     match &resize.failure {
@@ -408,8 +408,7 @@ fn stop_reason(
     if results.liveness == Some(false) {
         return Some(StopReason::LivenessProbeFailed);
     }
-    let actuated = view.state.resize.actuated.get(&container.name);
-    if actuated.is_some_and(|actuated| resize::needs_restart(container, actuated.as_ref())) {
+    if resize::needs_restart(view.pod, container, &view.state.resize) {
         return Some(StopReason::Resized);
     }
     let image = current.config.labels.get(crate::labels::CONTAINER_IMAGE);

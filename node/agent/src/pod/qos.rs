@@ -4,10 +4,18 @@
 //! *BestEffort* when no container requests or limits either, and *Burstable* otherwise. Pod-level
 //! resources replace those of the containers.
 
-use super::spec;
-use crate::resource_list::{ResourceList, integer_value_of, milli_value_of};
+use super::{requirements, spec};
+use crate::resource_list::{
+    ResourceList, huge_page_size, integer_value, integer_value_of, milli_value_of,
+};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use runtime::Resources;
+use runtime::cgroup::huge_pages;
+use std::collections::BTreeMap;
+
+pub(crate) const BURSTABLE_CGROUP: &str = "burstable";
+pub(crate) const BEST_EFFORT_CGROUP: &str = "besteffort";
+const GUARANTEED_OOM_SCORE_ADJ: i32 = -997;
 
 /// Bounds of `cpu.shares` in the kernel.
 const MIN_CPU_SHARES: i64 = 2;
@@ -48,8 +56,9 @@ pub(crate) fn class(pod: &Pod) -> QosClass {
 
 fn computed_class(pod: &Pod) -> QosClass {
     let Some(spec) = &pod.spec else { return QosClass::BestEffort };
-    if let Some(resources) = &spec.resources {
-        return class_of([Some(resources)].into_iter());
+    let pod_level = class_of([spec.resources.as_ref()].into_iter());
+    if pod_level != QosClass::BestEffort {
+        return pod_level;
     }
     let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
     class_of(containers.map(|container| container.resources.as_ref()))
@@ -78,8 +87,8 @@ pub(crate) fn cgroup(pod: &Pod) -> String {
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     match class(pod) {
         QosClass::Guaranteed => format!("pod{uid}"),
-        QosClass::Burstable => format!("burstable/pod{uid}"),
-        QosClass::BestEffort => format!("besteffort/pod{uid}"),
+        QosClass::Burstable => format!("{BURSTABLE_CGROUP}/pod{uid}"),
+        QosClass::BestEffort => format!("{BEST_EFFORT_CGROUP}/pod{uid}"),
     }
 }
 
@@ -90,53 +99,70 @@ pub(crate) fn container_resources(
     container: &Container,
     memory_capacity: i64,
 ) -> Resources {
-    let resources = container.resources.as_ref();
-    let requests = resources.and_then(|resources| resources.requests.as_ref());
-    let limits = resources.and_then(|resources| resources.limits.as_ref());
-    let oom_score_adj = match class(pod) {
-        QosClass::Guaranteed => -997,
-        QosClass::BestEffort => 1000,
-        QosClass::Burstable => {
-            let request = integer_value_of(requests, "memory").unwrap_or(0);
-            let share = 1000 * request / memory_capacity.max(1);
-            i32::try_from((1000 - share).clamp(3, 999)).unwrap_or(999)
-        }
-    };
-    Resources { oom_score_adj: Some(oom_score_adj), ..from_lists(requests, limits) }
+    let own = container.resources.as_ref();
+    let request = milli_value_of(own.and_then(|own| own.requests.as_ref()), "cpu");
+    let cpu = requirements::container_limit(pod, own, "cpu");
+    let memory = requirements::container_limit(pod, own, "memory");
+    // Pages that only other containers have asked for are not for this one.
+    let sizes = huge_page_limits(Some(&requirements::limits(pod))).into_keys();
+    let mut huge_pages: BTreeMap<String, u64> = sizes.map(|size| (size, 0)).collect();
+    for resources in [requirements::pod_level(pod), own].into_iter().flatten() {
+        huge_pages.extend(huge_page_limits(resources.limits.as_ref()));
+    }
+    let oom_score_adj = Some(oom_score_adj(pod, container, memory_capacity));
+    Resources { oom_score_adj, huge_pages, ..from_millis(request.or(cpu), cpu, memory) }
 }
 
-/// Cgroup settings of a whole Pod. It is limited only if all its containers are.
+/// Upstream's `GetContainerOOMScoreAdjust`: the more memory a container requests, the later the
+/// kernel kills it.
+fn oom_score_adj(pod: &Pod, container: &Container, memory_capacity: i64) -> i32 {
+    let Some(spec) = &pod.spec else { return 1000 };
+    let is_node_critical = spec::is_critical(pod)
+        && spec.priority_class_name.as_deref() == Some("system-node-critical");
+    match class(pod) {
+        _ if is_node_critical => return GUARANTEED_OOM_SCORE_ADJ,
+        QosClass::Guaranteed => return GUARANTEED_OOM_SCORE_ADJ,
+        QosClass::BestEffort => return 1000,
+        QosClass::Burstable => {}
+    }
+    let memory = |resources: &Option<ResourceRequirements>| {
+        integer_value_of(resources.as_ref()?.requests.as_ref(), "memory")
+    };
+    let mut request = memory(&container.resources).unwrap_or(0);
+    let inits = spec.init_containers.as_deref().unwrap_or_default();
+    if inits.iter().any(|init| init.name == container.name && spec::is_sidecar(init)) {
+        // A sidecar is not killed before the containers that it serves.
+        let mains = spec.containers.iter().map(|main| memory(&main.resources).unwrap_or(0));
+        request = request.max(mains.min().unwrap_or(0));
+    }
+    if let Some(whole) = memory(&spec.resources) {
+        let assigned = integer_value_of(Some(&requirements::container_requests(spec)), "memory");
+        let count = i64::try_from(inits.len() + spec.containers.len()).unwrap_or(1).max(1);
+        request += (whole - assigned.unwrap_or(0)).max(0) / count;
+    }
+    let share = 1000 * request / memory_capacity.max(1);
+    i32::try_from((1000 - share).clamp(3, 999)).unwrap_or(999)
+}
+
+/// Cgroup settings of a whole Pod, as upstream's `ResourceConfigForPod`.
 pub(crate) fn pod_resources(pod: &Pod) -> Resources {
-    let Some(spec) = &pod.spec else { return Resources::default() };
-    if let Some(resources) = &spec.resources {
-        return from_lists(resources.requests.as_ref(), resources.limits.as_ref());
-    }
-    let inits = spec.init_containers.iter().flatten();
-    let (sidecars, inits): (Vec<&Container>, Vec<&Container>) =
-        inits.partition(|init| spec::is_sidecar(init));
-    let lasting: Vec<&Container> = spec.containers.iter().chain(sidecars).collect();
-    let limit = |name: &str| -> Option<i64> {
-        let one = |container: &&Container| {
-            let limits = container.resources.as_ref()?.limits.as_ref();
-            milli_value_of(limits, name).filter(|limit| *limit > 0)
-        };
-        let sum: i64 = lasting.iter().map(one).sum::<Option<i64>>()?;
-        let largest = inits.iter().map(one).try_fold(0, |most: i64, one| Some(most.max(one?)))?;
-        Some(sum.max(largest))
-    };
-    let request = |container: &&Container| {
-        let requests = container.resources.as_ref().and_then(|all| all.requests.as_ref());
-        milli_value_of(requests, "cpu").unwrap_or(0)
-    };
-    let sum: i64 = lasting.iter().map(request).sum();
-    let requests = sum.max(inits.iter().map(request).max().unwrap_or(0));
-    Resources {
-        cpu_shares: cpu_shares(requests),
-        cpu_quota: limit("cpu").map_or(0, cpu_quota_micros),
-        cpu_period: u64::try_from(CPU_PERIOD_MICROS).unwrap_or_default(),
-        memory_bytes: limit("memory").map_or(0, |milli| milli / 1000),
-        ..Resources::default()
-    }
+    let all = requirements::of_cgroup(pod);
+    let limit = |name: &str| milli_value_of(all.limits.as_ref(), name).filter(|limit| *limit > 0);
+    // Overhead alone gives no weight.
+    let request =
+        milli_value_of(all.requests.as_ref(), "cpu").filter(|_| class(pod) != QosClass::BestEffort);
+    let huge_pages = huge_page_limits(all.limits.as_ref());
+    Resources { huge_pages, ..from_millis(request, limit("cpu"), limit("memory")) }
+}
+
+fn huge_page_limits(list: Option<&ResourceList>) -> BTreeMap<String, u64> {
+    let limits = list.into_iter().flatten().filter_map(|(name, amount)| {
+        Some((
+            huge_pages::size_name(huge_page_size(name)?),
+            u64::try_from(integer_value(amount)).ok()?,
+        ))
+    });
+    limits.collect()
 }
 
 /// Settings with the higher limits of both; 0 is no limit.
@@ -149,19 +175,21 @@ pub(crate) fn widest(one: &Resources, other: &Resources) -> Resources {
     }
 }
 
-fn from_lists(requests: Option<&ResourceList>, limits: Option<&ResourceList>) -> Resources {
-    let limit = milli_value_of(limits, "cpu").filter(|limit| *limit > 0);
-    let request = milli_value_of(requests, "cpu").or(limit).unwrap_or(0);
+fn from_millis(
+    cpu_request: Option<i64>,
+    cpu_limit: Option<i64>,
+    memory_limit: Option<i64>,
+) -> Resources {
     Resources {
-        cpu_shares: cpu_shares(request),
-        cpu_quota: limit.map_or(0, cpu_quota_micros),
+        cpu_shares: cpu_shares(cpu_request.unwrap_or(0)),
+        cpu_quota: cpu_limit.map_or(0, cpu_quota_micros),
         cpu_period: u64::try_from(CPU_PERIOD_MICROS).unwrap_or_default(),
-        memory_bytes: integer_value_of(limits, "memory").unwrap_or(0),
+        memory_bytes: memory_limit.map_or(0, |millis| (millis + 999) / 1000),
         ..Resources::default()
     }
 }
 
-fn cpu_shares(milli_cpus: i64) -> u64 {
+pub(crate) fn cpu_shares(milli_cpus: i64) -> u64 {
     let shares = milli_cpus.saturating_mul(SHARES_PER_CPU) / 1000;
     u64::try_from(shares.clamp(MIN_CPU_SHARES, MAX_CPU_SHARES)).unwrap_or_default()
 }
@@ -181,6 +209,37 @@ mod tests {
             "spec": {"containers": [{"name": "c", "image": "i", "resources": resources}]},
         }))
         .unwrap()
+    }
+
+    /// Settings of a Pod's cgroup, then of its containers', on a node with 1000 bytes of memory.
+    fn settings<T>(spec: serde_json::Value, pick: impl Fn(Resources) -> T) -> Vec<T> {
+        let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
+        let all = spec::containers(&pod);
+        let containers = all.iter().map(|(_, one)| container_resources(&pod, one, 1000));
+        [pod_resources(&pod)].into_iter().chain(containers).map(pick).collect()
+    }
+
+    #[test]
+    fn pod_level_limits_reach_containers_and_overhead_only_the_pod() {
+        let own = json!({"limits": {"memory": "100", "cpu": "1", "hugepages-2Mi": "4Mi"}});
+        let spec = json!({"resources": {"limits": {"memory": "300"}},
+            "overhead": {"memory": "10", "cpu": "1"},
+            "containers": [{"name": "a", "resources": own}, {"name": "b"}]});
+        let found = settings(spec, |all| (all.memory_bytes, all.cpu_quota, all.huge_pages["2MB"]));
+        assert_eq!(found, [(310, 0, 4 << 20), (100, 100_000, 4 << 20), (300, 0, 0)]);
+    }
+
+    #[test]
+    fn sidecars_pod_level_requests_and_critical_priority_lower_the_oom_score() {
+        let scores = |spec| settings(spec, |all| all.oom_score_adj.unwrap_or(0)).split_off(1);
+        let mut spec = json!({"initContainers": [{"name": "s", "restartPolicy": "Always"}, {"name": "i"}],
+            "containers": [{"name": "a", "resources": {"requests": {"memory": "100"}}}]});
+        assert_eq!(scores(spec.clone()), [900, 999, 900]);
+        spec["resources"] = json!({"requests": {"memory": "400"}});
+        assert_eq!(scores(spec.clone()), [800, 900, 800]);
+        spec["priorityClassName"] = "system-node-critical".into();
+        spec["priority"] = 2_000_001_000.into();
+        assert_eq!(scores(spec), [-997; 3]);
     }
 
     #[test]

@@ -7,12 +7,14 @@
 
 use super::admission::{self, NodeCapacity};
 use super::qos;
+use super::requirements::{self, pod_level};
 use super::runtime_pod::RuntimePod;
 use super::spec;
-use super::worker_state::ResizePending;
-use crate::resource_list::ResourceList;
+use super::worker_state::{ResizePending, ResizeState};
+use crate::resource_list::{self, milli_value_of};
+use api::quantity::Quantity;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
-use runtime::{Resources, Runtime};
+use runtime::{Resources, Runtime, Sandbox};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,12 +33,8 @@ pub(crate) fn has_same_resources(one: &Pod, other: &Pod) -> bool {
         let counterpart = spec::container(other, &container.name);
         counterpart.is_none_or(|(_, found)| found.resources == container.resources)
     };
-    pod_level_resources(one) == pod_level_resources(other)
+    pod_level(one) == pod_level(other)
         && spec::containers(one).iter().all(|(_, container)| is_same(container))
-}
-
-fn pod_level_resources(pod: &Pod) -> Option<&ResourceRequirements> {
-    pod.spec.as_ref()?.resources.as_ref()
 }
 
 /// Init containers and containers, mutable.
@@ -48,7 +46,7 @@ fn containers_mut(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
 pub(crate) fn with_resources(pod: &Pod, allocated: &Pod) -> Pod {
     let mut pod = pod.clone();
     let Some(spec) = &mut pod.spec else { return pod };
-    spec.resources = pod_level_resources(allocated).cloned();
+    spec.resources = pod_level(allocated).cloned();
     for container in containers_mut(spec) {
         if let Some((_, old)) = spec::container(allocated, &container.name) {
             container.resources.clone_from(&old.resources);
@@ -77,7 +75,31 @@ pub(crate) fn with_reported_resources(pod: &Pod, is_running: impl Fn(&str) -> bo
             container.resources = Some(resources);
         }
     }
+    if let Some(resources) = status.and_then(|status| status.resources.as_ref())
+        && statuses.keys().any(|name| is_running(name))
+    {
+        restore_pod_level(spec, resources);
+    }
     reported
+}
+
+/// Sets Pod-level resources to those of a status, which include the overhead.
+fn restore_pod_level(spec: &mut PodSpec, reported: &ResourceRequirements) {
+    let Some(own) = &mut spec.resources else { return };
+    for (own, reported) in
+        [(&mut own.requests, &reported.requests), (&mut own.limits, &reported.limits)]
+    {
+        for (name, amount) in own.iter_mut().flatten() {
+            let [total, overhead] = [reported, &spec.overhead]
+                .map(|list| Some(Quantity::of_validated(&list.as_ref()?.get(name)?.0)));
+            let net = total.map(|total| total.minus(overhead.unwrap_or_default()));
+            if let Some(net) =
+                net.filter(|net| net.sign() > 0 && *net != Quantity::of_validated(&amount.0))
+            {
+                *amount = resource_list::as_stored(net);
+            }
+        }
+    }
 }
 
 /// Running containers whose limits at the runtime differ from the allocated ones, with the
@@ -88,7 +110,6 @@ pub(crate) fn not_actuated(
     runtime_pod: &RuntimePod,
     memory_capacity: i64,
 ) -> ResourcesByName {
-    let limits = |all: &Resources| (all.cpu_shares, all.cpu_quota, all.memory_bytes);
     let differing = runtime_pod.running().filter_map(|running| {
         let (_, container) = spec::container(pod, &running.config.name)?;
         let allocated = qos::container_resources(pod, &container, memory_capacity);
@@ -98,6 +119,17 @@ pub(crate) fn not_actuated(
     differing.collect()
 }
 
+/// The settings that a resize changes.
+fn limits(all: &Resources) -> (u64, i64, i64) {
+    (all.cpu_shares, all.cpu_quota, all.memory_bytes)
+}
+
+/// Whether the cgroup of a running Pod lacks its allocated resources.
+pub(crate) fn is_pod_outdated(pod: &Pod, runtime_pod: &RuntimePod) -> bool {
+    let sandbox = runtime_pod.sandbox.as_ref().filter(|sandbox| sandbox.ready);
+    sandbox.is_some_and(|one| limits(&one.config.resources) != limits(&qos::pod_resources(pod)))
+}
+
 /// Adds the running containers whose resources change from one version of the Pod to another.
 pub(crate) fn add_changed(
     actuated: &mut ResourcesByName,
@@ -105,7 +137,7 @@ pub(crate) fn add_changed(
     old: &Pod,
     new: &Pod,
 ) {
-    let affects_all = pod_level_resources(old) != pod_level_resources(new);
+    let affects_all = pod_level(old) != pod_level(new);
     for running in runtime_pod.running() {
         let name = &running.config.name;
         let of = |pod: &Pod| spec::container(pod, name).and_then(|(_, one)| one.resources.clone());
@@ -130,19 +162,18 @@ pub(crate) fn check(
 
 /// Whether the resize policy asks for a restart to get from the actuated to the allocated
 /// resources.
-pub(crate) fn needs_restart(
-    container: &Container,
-    actuated: Option<&ResourceRequirements>,
-) -> bool {
-    let quantities = |resources: Option<&ResourceRequirements>, name: &str| {
-        let of = |list: Option<&ResourceList>| list.and_then(|all| all.get(name).cloned());
-        let requests = of(resources.and_then(|all| all.requests.as_ref()));
-        (requests, of(resources.and_then(|all| all.limits.as_ref())))
+pub(crate) fn needs_restart(pod: &Pod, container: &Container, state: &ResizeState) -> bool {
+    let Some(actuated) = state.actuated.get(&container.name) else { return false };
+    let amounts = |pod: &Pod, own: Option<&ResourceRequirements>, name: &str| {
+        let request = milli_value_of(own.and_then(|own| own.requests.as_ref()), name);
+        (request.unwrap_or(0), requirements::container_limit(pod, own, name))
     };
+    let before = state.actuated_pod.as_deref().unwrap_or(pod);
     container.resize_policy.iter().flatten().any(|policy| {
         let name = policy.resource_name.as_str();
         policy.restart_policy == "RestartContainer"
-            && quantities(container.resources.as_ref(), name) != quantities(actuated, name)
+            && amounts(pod, container.resources.as_ref(), name)
+                != amounts(before, actuated.as_ref(), name)
     })
 }
 
@@ -170,36 +201,80 @@ pub(crate) fn event_summary(pod: &Pod, error: Option<&str>) -> Value {
     summary
 }
 
+/// Raises the limits of the Pod's cgroup to the allocated ones, and lowers none.
+pub(crate) async fn raise_pod(
+    runtime: &dyn Runtime,
+    runtime_pod: &mut RuntimePod,
+    pod: &Pod,
+) -> runtime::Result<()> {
+    let Some(sandbox) = &mut runtime_pod.sandbox else { return Ok(()) };
+    let raised = qos::widest(&sandbox.config.resources, &qos::pod_resources(pod));
+    update_pod(runtime, sandbox, raised).await
+}
+
+async fn update_pod(
+    runtime: &dyn Runtime,
+    sandbox: &mut Sandbox,
+    resources: Resources,
+) -> runtime::Result<()> {
+    let resources = Resources { pids: sandbox.config.resources.pids, ..resources };
+    if resources != sandbox.config.resources {
+        runtime.update_pod_sandbox(&sandbox.id, &resources).await?;
+        sandbox.config.resources = resources;
+    }
+    Ok(())
+}
+
 /// Changes the cgroups of the Pod and of the containers in `actuated` to the allocated resources.
 /// The Pod's cgroup is raised first and lowered last, because it bounds those of its containers.
 pub(crate) async fn actuate(
     runtime: &dyn Runtime,
-    runtime_pod: &RuntimePod,
+    runtime_pod: &mut RuntimePod,
     pod: &Pod,
     actuated: &ResourcesByName,
     memory_capacity: i64,
 ) -> Result<(), String> {
-    let Some(sandbox) = &runtime_pod.sandbox else { return Ok(()) };
     let failed = |error: runtime::Error| stdx::chain(&error);
-    let target = qos::pod_resources(pod);
-    let raised = qos::widest(&sandbox.config.resources, &target);
-    runtime.update_pod_sandbox(&sandbox.id, &raised).await.map_err(failed)?;
+    let mut updates = Vec::new();
     for running in runtime_pod.running() {
         let name = &running.config.name;
-        let Some((_, container)) = spec::container(pod, name) else { continue };
-        if !actuated.contains_key(name) {
-            continue;
-        }
+        let container = spec::container(pod, name).filter(|_| actuated.contains_key(name));
+        let Some((_, container)) = container else { continue };
         let resources = qos::container_resources(pod, &container, memory_capacity);
-        let used = runtime.container_stats(&running.id).await.map_err(failed)?.memory.usage;
-        let (limit, used) = (resources.memory_bytes, i64::try_from(used).unwrap_or(i64::MAX));
-        if limit > 0 && limit < used {
-            return Err(format!(
-                "attempting to set container {name:?} memory limit ({limit}) below current usage \
-                 ({used})"
-            ));
+        if lowers_memory(&running.config.resources, &resources) {
+            let used = runtime.container_stats(&running.id).await.map_err(failed)?.memory.usage;
+            check_memory(&format!("container {name:?}"), &resources, used)?;
         }
-        runtime.update_container(&running.id, &resources).await.map_err(failed)?;
+        updates.push((running.id.clone(), resources));
     }
-    runtime.update_pod_sandbox(&sandbox.id, &target).await.map_err(failed)
+    let target = qos::pod_resources(pod);
+    if let Some(sandbox) = &runtime_pod.sandbox
+        && lowers_memory(&sandbox.config.resources, &target)
+    {
+        let stats = runtime.stats().await.map_err(failed)?;
+        let used = stats.sandboxes.get(&sandbox.id).map_or(0, |one| one.total.memory.usage);
+        check_memory("pod", &target, used)?;
+    }
+    raise_pod(runtime, runtime_pod, pod).await.map_err(failed)?;
+    for (id, resources) in updates {
+        runtime.update_container(&id, &resources).await.map_err(failed)?;
+    }
+    let Some(sandbox) = &mut runtime_pod.sandbox else { return Ok(()) };
+    update_pod(runtime, sandbox, target).await.map_err(failed)
+}
+
+fn lowers_memory(old: &Resources, new: &Resources) -> bool {
+    new.memory_bytes > 0 && (old.memory_bytes == 0 || new.memory_bytes < old.memory_bytes)
+}
+
+/// Upstream's `validateMemoryResizeAction`: on cgroup v2, such a limit kills processes.
+fn check_memory(subject: &str, resources: &Resources, used: u64) -> Result<(), String> {
+    let limit = resources.memory_bytes.unsigned_abs();
+    if used < limit {
+        return Ok(());
+    }
+    Err(format!(
+        "cannot decrease memory limits: attempting to set {subject} memory limit ({limit}) below \
+         current usage ({used})"
+    ))
 }

@@ -72,6 +72,18 @@ pub(crate) fn is_static(pod: &Pod) -> bool {
     annotation(pod, labels::CONFIG_SOURCE) == Some("file") && !is_mirror(pod)
 }
 
+/// Lowest priority of critical Pods, that of `system-cluster-critical`.
+pub(crate) const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+
+pub(crate) fn priority(pod: &Pod) -> i32 {
+    pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)
+}
+
+/// Upstream's `IsCriticalPod`. The node never evicts such a Pod.
+pub(crate) fn is_critical(pod: &Pod) -> bool {
+    is_static(pod) || priority(pod) >= CRITICAL_PRIORITY
+}
+
 /// Whether a Pod object only shows a static Pod at the API server.
 pub(crate) fn is_mirror(pod: &Pod) -> bool {
     annotation(pod, labels::CONFIG_MIRROR).is_some()

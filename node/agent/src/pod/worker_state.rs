@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus, ResourceRequir
 use runtime::Image;
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use stdx::backoff::Backoff;
 use tokio::time::Instant;
@@ -104,8 +105,8 @@ pub(crate) enum TerminationCause {
     DeadlineExceeded,
     /// The machine shuts down.
     NodeShutdown,
-    /// The Pod uses more local ephemeral storage than its limits allow.
-    Evicted { message: String },
+    /// The Pod exceeds its limits of local storage or, as a disruption, the node is short of a resource.
+    Evicted { message: String, is_disruption: bool },
 }
 
 impl TerminationCause {
@@ -116,6 +117,7 @@ impl TerminationCause {
     /// Message of the condition `DisruptionTarget`, if the node and not the Pod is the cause.
     pub(crate) fn disruption(&self) -> Option<&str> {
         match self {
+            Self::Evicted { message, is_disruption: true } => Some(message),
             Self::NodeShutdown => Some(NODE_SHUTDOWN_MESSAGE),
             _ => None,
         }
@@ -131,7 +133,7 @@ impl TerminationCause {
                 "DeadlineExceeded",
                 "Pod was active on the node longer than the specified deadline",
             )),
-            Self::Evicted { message } => Some((EVICTED, message)),
+            Self::Evicted { message, .. } => Some((EVICTED, message)),
         }
     }
 }
@@ -163,8 +165,16 @@ pub(crate) struct ResizeState {
     pub(crate) pending: Option<ResizePending>,
     /// Actuated resources of the running containers whose allocated ones differ, by name.
     pub(crate) actuated: HashMap<String, Option<ResourceRequirements>>,
+    /// Version of the Pod whose resources its cgroup has, while the allocated ones differ.
+    pub(crate) actuated_pod: Option<Arc<Pod>>,
     /// Why the allocated resources could not be actuated, and the time of the next attempt.
     pub(crate) failure: Option<(String, Instant)>,
+}
+
+impl ResizeState {
+    pub(crate) fn is_in_progress(&self) -> bool {
+        self.actuated_pod.is_some() || !self.actuated.is_empty()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -215,6 +225,8 @@ pub(crate) struct WorkerState {
     pub(crate) is_rejected: bool,
     /// Whether network, volumes and sandbox are released.
     pub(crate) is_released: bool,
+    /// Whether the node needs the disk space of the containers and logs of this ended Pod.
+    pub(crate) is_reclaimed: bool,
     /// Times at which containers were seen to have exited, by id. The runtime's own timestamps are
     /// wall-clock time.
     pub(crate) exited_at: HashMap<String, Instant>,
@@ -347,6 +359,9 @@ impl WorkerState {
         self.stopping.retain(|id, _| runs(id));
         self.post_start_hooks.retain(|id| runs(id));
         self.probes.retain(|id, _| runs(id));
+        if !runtime_pod.is_sandbox_ready() {
+            self.resize.actuated_pod = None;
+        }
         // A container that starts again gets its allocated resources.
         let actuated = &mut self.resize.actuated;
         actuated.retain(|name, _| runtime_pod.running().any(|one| one.config.name == *name));

@@ -71,3 +71,24 @@ async fn a_memory_limit_below_the_current_usage_is_an_error() {
     assert_eq!(limits(&status)["memory"], "32Mi");
     assert_eq!(condition(&status, "PodResizePending"), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_level_resize_restarts_containers_that_inherit_the_limit_and_ask_for_it() {
+    let node = Node::start("pod-level");
+    let policy = json!([{"resourceName": "memory", "restartPolicy": "RestartContainer"}]);
+    let resources = |memory: &str| json!({"limits": {"memory": memory}});
+    let container = json!({"name": "a", "image": "web", "resizePolicy": policy});
+    node.create_pod("web", json!({"containers": [container], "resources": resources("32Mi")}));
+    node.until_phase("web", "Running").await;
+    let mut pod = node.api.get("pods", "default", "web").unwrap();
+    pod["spec"]["resources"] = resources("48Mi");
+    node.api.put("pods", pod);
+    node.until("web", |status| (status["resources"] == resources("48Mi")).then_some(())).await;
+    let running = node.until_running(|all| all.len() == 1).await;
+    assert_eq!(
+        (running[0].config.attempt, running[0].config.resources.memory_bytes),
+        (1, 48 << 20)
+    );
+    let sandbox = &node.runtime.list_pod_sandboxes().await.unwrap()[0];
+    assert_eq!(sandbox.config.resources.memory_bytes, 48 << 20);
+}

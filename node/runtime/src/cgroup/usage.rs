@@ -6,7 +6,7 @@ use crate::stats::{CpuStats, DeviceIo, IoStats, MemoryStats, Pressure, Stall, St
 impl Hierarchy {
     /// Resource usage of a group; `/` is the whole machine.
     pub fn stats(&self, group: &str) -> Stats {
-        let threads = number(&self.read("pids", group, "pids.current"));
+        let threads = self.threads(group);
         let (cpu, memory, io) = match self {
             Self::V1(_) => (self.cpu_v1(group), self.memory_v1(group), self.io_v1(group)),
             Self::V2(_) => (self.cpu_v2(group), self.memory_v2(group), self.io_v2(group)),
@@ -29,6 +29,21 @@ impl Hierarchy {
             Self::V2(_) => "memory.current",
         };
         number(&self.read("memory", group, file))
+    }
+
+    /// Memory usage of a group in bytes, less the page cache that is easy to reclaim.
+    pub fn working_set(&self, group: &str) -> u64 {
+        let name = match self {
+            Self::V1(_) => "total_inactive_file",
+            Self::V2(_) => "inactive_file",
+        };
+        let inactive = field(&self.read("memory", group, "memory.stat"), name);
+        self.memory_usage(group).saturating_sub(inactive)
+    }
+
+    /// Number of process ids that a group and its descendants use.
+    pub fn threads(&self, group: &str) -> u64 {
+        number(&self.read("pids", group, "pids.current"))
     }
 
     fn cpu_v1(&self, group: &str) -> CpuStats {

@@ -99,7 +99,7 @@ fn resize(view: View) -> Vec<(&'static str, Verdict)> {
         let (reason, message) = (Some(reason.to_owned()), Some(message.to_owned()));
         conditions.push((RESIZE_PENDING, Verdict { is_true: true, reason, message }));
     }
-    if !resize.actuated.is_empty() {
+    if resize.is_in_progress() {
         let message = resize.failure.as_ref().map(|(message, _)| message.clone());
         let reason = message.as_ref().map(|_| "Error".to_owned());
         conditions.push((RESIZE_IN_PROGRESS, Verdict { is_true: true, reason, message }));

@@ -51,7 +51,7 @@ pub(super) fn status(
     let requests = allocated.and_then(|resources| resources.requests.clone());
     let actuated = view.state.resize.actuated.get(&container.name);
     let resources = actuated.cloned().unwrap_or_else(|| allocated.cloned());
-    let has_resources = matches!(kind, ContainerKind::Main | ContainerKind::Sidecar);
+    let has_resources = kind != ContainerKind::Ephemeral;
     ContainerStatus {
         allocated_resources: requests.filter(|_| has_resources),
         container_id: Some(container_id(host, latest)),

@@ -10,6 +10,7 @@ pub(crate) use diff::diff;
 
 use super::plan::{Outcome, View, outcome};
 use super::qos;
+use super::requirements;
 use super::runtime_pod::exit_code;
 use super::spec::{self, ContainerKind};
 use k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
@@ -62,8 +63,11 @@ pub(crate) fn status(view: View, host: &HostInfo) -> PodStatus {
         view.state.ips.iter().map(ToString::to_string).collect()
     };
     let host_ips: Vec<HostIP> = host.ips.iter().map(|ip| HostIP { ip: ip.clone() }).collect();
+    let actuated = view.state.resize.actuated_pod.as_deref().unwrap_or(view.pod);
     PodStatus {
         phase: Some(phase.into()),
+        allocated_resources: Some(requirements::requests(view.pod)).filter(|all| !all.is_empty()),
+        resources: Some(requirements::of_cgroup(actuated)),
         conditions: Some(conditions),
         container_statuses: mains,
         init_container_statuses: inits,

@@ -39,8 +39,6 @@ use tracing::Instrument;
 
 /// Time without steps after a step has failed.
 const FAILED_STEP_DELAY: Duration = Duration::from_secs(1);
-/// Grace period of evicted Pods, whatever their spec says.
-const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Worker {
     ctx: Arc<Ctx>,
@@ -91,6 +89,8 @@ impl Worker {
         let now = Instant::now();
         let mut state = WorkerState::new(&pod);
         state.resize.actuated = resize::not_actuated(&pod, &runtime_pod, ctx.memory_bytes());
+        state.resize.actuated_pod =
+            resize::is_pod_outdated(&pod, &runtime_pod).then(|| pod.clone());
         for container in runtime_pod.running() {
             let last = state.last_statuses.get(&container.config.name);
             let results = ProbeResults {
@@ -271,7 +271,13 @@ impl Worker {
             TaskResult::ImagePull { container, image, result } => {
                 image_pull::record_result(&mut self.state, &container, &image, *result);
             }
-            TaskResult::StorageLimitExceeded { message } => self.evict(message),
+            TaskResult::Evict { message, grace, is_disruption } => {
+                self.evict(message, grace, is_disruption)
+            }
+            TaskResult::RemoveDeadContainers => {
+                // The Pod is released once more, now with its containers.
+                (self.state.is_reclaimed, self.state.is_released) = (true, false);
+            }
         }
     }
 
@@ -290,10 +296,11 @@ impl Worker {
         self.state.termination.as_ref().is_some_and(|one| one.cause.is_deletion())
     }
 
-    fn evict(&mut self, message: String) {
-        if !self.is_ending() {
+    fn evict(&mut self, message: String, grace: Duration, is_disruption: bool) {
+        // A Pod that terminates already keeps its cause, but the node can't wait for it.
+        if !self.is_ending() || (is_disruption && self.state.termination.is_some()) {
             self.ctx.events.pod(&self.pod, Type::Warning, EVICTED, &message);
-            self.terminate(TerminationCause::Evicted { message }, EVICTION_GRACE);
+            self.terminate(TerminationCause::Evicted { message, is_disruption }, grace);
         }
     }
 

@@ -10,7 +10,7 @@ use crate::pod::probe::check::Target;
 use crate::pod::runtime_pod::{UNKNOWN_EXIT_CODE, is_running};
 use crate::pod::spec::{self, ContainerKind};
 use crate::pod::worker_state::{FailureReason, RETRY_DELAY, container_statuses};
-use crate::pod::{api_object, networking, probe, qos, resize, sandbox, single_instance};
+use crate::pod::{api_object, networking, probe, resize, sandbox, single_instance};
 use crate::volume;
 use client::events::Type;
 use k8s_openapi::api::core::v1::Container;
@@ -28,6 +28,10 @@ impl Worker {
                 self.runtime_pod.containers.retain(|container| container.sandbox != id);
             }
             Step::StartContainer { kind, name, attempt } => {
+                if self.state.resize.is_in_progress() {
+                    // The new container has the allocated limits, which must fit into the Pod's.
+                    resize::raise_pod(&*self.ctx.runtime, &mut self.runtime_pod, &self.pod).await?;
+                }
                 self.start_container(kind, &name, attempt).await;
             }
             Step::StopContainer { id, name, reason, deadline } => {
@@ -261,6 +265,10 @@ impl Worker {
         }
         let (old, new) = (&self.pod, &self.desired);
         resize::add_changed(&mut resize.actuated, &self.runtime_pod, old, new);
+        if self.runtime_pod.is_sandbox_ready() {
+            resize.actuated_pod.get_or_insert_with(|| old.clone());
+            self.are_volumes_stale |= volume::uses_downward_api(new);
+        }
         (resize.pending, resize.failure) = (None, None);
         self.pod = self.desired.clone();
         let note = format!("Pod resize started: {}", resize::event_summary(&self.pod, None));
@@ -272,7 +280,8 @@ impl Worker {
         let (ctx, resize) = (&self.ctx, &mut self.state.resize);
         let (pod, memory) = (&self.pod, ctx.memory_bytes());
         let result =
-            resize::actuate(&*ctx.runtime, &self.runtime_pod, pod, &resize.actuated, memory).await;
+            resize::actuate(&*ctx.runtime, &mut self.runtime_pod, pod, &resize.actuated, memory)
+                .await;
         if let Err(error) = result {
             if resize.failure.as_ref().is_none_or(|(known, _)| *known != error) {
                 let summary = resize::event_summary(pod, Some(&error));
@@ -283,10 +292,7 @@ impl Worker {
             return;
         }
         resize.actuated.clear();
-        resize.failure = None;
-        if let Some(sandbox) = &mut self.runtime_pod.sandbox {
-            sandbox.config.resources = qos::pod_resources(pod);
-        }
+        (resize.actuated_pod, resize.failure) = (None, None);
         let note = format!("Pod resize completed: {}", resize::event_summary(pod, None));
         ctx.events.pod(pod, Type::Normal, "ResizeCompleted", &note);
     }
@@ -325,7 +331,7 @@ impl Worker {
             self.volumes = volume::Volumes::default();
             volume::remove(&self.ctx, &self.handle.id.uid).await?;
         }
-        if self.is_evicted() {
+        if self.is_evicted() || self.state.is_reclaimed {
             self.state.last_statuses = container_statuses(&self.status());
             for container in &self.runtime_pod.containers {
                 self.ctx.runtime.remove_container(&container.id).await?;
