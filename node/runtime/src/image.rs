@@ -9,6 +9,7 @@
 //! only the list of images is changed under a lock.
 
 mod access;
+pub mod aci;
 mod archive;
 mod blobs;
 mod busybox;
@@ -61,12 +62,14 @@ const MAX_IMPORT_ATTEMPTS: usize = 3;
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunConfig {
     /// `user[:group]`, by name or number.
+    #[serde(deserialize_with = "manifest::nullable")]
     pub user: String,
     /// Environment variables as `NAME=value`.
     pub env: Option<Vec<String>>,
     pub entrypoint: Option<Vec<String>>,
     /// Arguments of the entrypoint, or the whole command without one.
     pub cmd: Option<Vec<String>>,
+    #[serde(deserialize_with = "manifest::nullable")]
     pub working_dir: String,
     pub stop_signal: Option<String>,
 }
@@ -166,6 +169,7 @@ impl Store {
             })?;
             // Earlier releases stored any text of an image as the name of its layer.
             index.records.retain(|record| record.layers.iter().all(|name| is_layer_name(name)));
+            complete_names(&mut index.records);
             index.stamp = stamp;
         }
         Ok(())
@@ -188,6 +192,8 @@ impl Store {
     /// Like [`Self::import`]. Images that have only a tag in the archive are named `base:tag`.
     pub fn import_named(&self, archive: &Path, base: Option<&str>) -> Result<Vec<Image>> {
         let temp_dir = TempDir::new(&self.root)?;
+        let converted = aci::convert(archive, temp_dir.path())?;
+        let archive = converted.as_deref().unwrap_or(archive);
         for _ in 0..MAX_IMPORT_ATTEMPTS {
             let found =
                 archive::read(archive, temp_dir.path(), (&self.layers(), &self.blobs), base)?;
@@ -323,6 +329,12 @@ impl Store {
         record.layers.iter().rev().map(|layer| self.root.join("layers").join(layer)).collect()
     }
 
+    /// Paths that an image declares with `VOLUME`. They are read from its configuration, because the
+    /// records of earlier releases lack them.
+    pub(crate) fn declared_volumes(&self, record: &Record) -> Vec<PathBuf> {
+        manifest::declared_volumes(&self.blobs.read(&record.image.id).unwrap_or_default())
+    }
+
     /// Adds an image, or new names to an existing one. Returns `None` if one of its layers has been
     /// removed meanwhile.
     fn add(&self, record: Record) -> Result<Option<Image>> {
@@ -372,6 +384,16 @@ impl Store {
             index.stamp = meta.map(|meta| (meta.ino(), meta.mtime(), meta.mtime_nsec()));
         }
         written
+    }
+}
+
+/// Adds `library/` to names that earlier releases stored without it, unless that name is taken.
+fn complete_names(records: &mut [Record]) {
+    let taken: HashSet<String> = records.iter().flat_map(|one| one.image.tags.clone()).collect();
+    for tag in records.iter_mut().flat_map(|record| &mut record.image.tags) {
+        if let Some(full) = reference::normalize(tag).ok().filter(|full| !taken.contains(full)) {
+            *tag = full;
+        }
     }
 }
 

@@ -14,9 +14,14 @@ const BLOCK_BYTES: usize = 1 << 18;
 /// Maximum number of decompressed blocks that wait for the reading thread.
 const QUEUED_BLOCKS: usize = 16;
 
-/// Opens a file and decompresses it if necessary.
+/// Opens an archive and decompresses it if necessary. Unlike a layer, it may use bzip2 or xz.
 pub(super) fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
-    decompress(File::open(path)?)
+    let mut reader = BufReader::new(File::open(path)?);
+    match reader.fill_buf()? {
+        [0xfd, b'7', b'z', b'X', ..] => Ok(Box::new(lzma_rust2::XzReader::new(reader, true))),
+        [b'B', b'Z', b'h', ..] => Ok(Box::new(bzip2::bufread::MultiBzDecoder::new(reader))),
+        _ => decompress(reader),
+    }
 }
 
 /// Decompresses gzip and zstd, detected by their magic numbers. Fails for other known formats.

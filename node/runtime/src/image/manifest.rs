@@ -13,12 +13,14 @@ pub(super) const MAX_DOCUMENT_BYTES: u64 = 16 << 20;
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Descriptor {
+    #[serde(deserialize_with = "nullable")]
     pub(super) media_type: String,
     pub(super) digest: String,
     pub(super) size: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) platform: Option<Platform>,
     #[serde(skip_serializing_if = "HashMap::is_empty")]
+    #[serde(deserialize_with = "nullable")]
     pub(super) annotations: HashMap<String, String>,
 }
 
@@ -32,7 +34,9 @@ impl Descriptor {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub(super) struct Platform {
+    #[serde(deserialize_with = "nullable")]
     pub(super) architecture: String,
+    #[serde(deserialize_with = "nullable")]
     pub(super) os: String,
 }
 
@@ -45,6 +49,7 @@ pub(super) struct Document {
     /// Configuration of a manifest.
     pub(super) config: Option<Descriptor>,
     /// Layers of a manifest, lowest first.
+    #[serde(deserialize_with = "nullable")]
     pub(super) layers: Vec<Descriptor>,
 }
 
@@ -62,8 +67,15 @@ pub(super) struct RootFs {
     pub(super) diff_ids: Vec<String>,
 }
 
+/// Reads `null` as the empty value, as Go does. Its programs write it for empty lists and maps.
+pub(super) fn nullable<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
 fn digests<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    let ids = Vec::<String>::deserialize(from)?;
+    let ids: Vec<String> = nullable(from)?;
     match ids.iter().find(|id| !registry::reference::is_digest(id)) {
         Some(id) => Err(serde::de::Error::custom(format!("diff_id {id:?} is not a sha256 digest"))),
         None => Ok(ids),
@@ -103,4 +115,33 @@ pub(super) fn chain_ids(diff_ids: &[String]) -> Vec<String> {
         chain.push(next);
     }
     chain
+}
+
+/// Paths of `Volumes` in an image's configuration.
+pub(super) fn declared_volumes(config: &[u8]) -> Vec<std::path::PathBuf> {
+    #[derive(Deserialize)]
+    struct Outer {
+        config: Inner,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Inner {
+        volumes: HashMap<std::path::PathBuf, serde::de::IgnoredAny>,
+    }
+    let parsed = serde_json::from_slice::<Outer>(config);
+    parsed.map(|outer| outer.config.volumes.into_keys().collect()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn null_is_read_as_empty() {
+        let text = br#"{"config": {"User": null, "WorkingDir": null, "Volumes": null,
+            "annotations": null}, "rootfs": {"diff_ids": null}, "layers": null}"#;
+        assert_eq!(serde_json::from_slice::<Config>(text).unwrap().config.unwrap().user, "");
+        assert!(serde_json::from_slice::<Document>(text).unwrap().layers.is_empty());
+        assert!(declared_volumes(text).is_empty());
+    }
 }
