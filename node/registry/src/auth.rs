@@ -7,15 +7,19 @@ use crate::{Credential, Error, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, Request, StatusCode};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use serde::Deserialize;
 use tokio::time::timeout;
 use url::{Url, form_urlencoded};
 
 /// Maximum size of a token server's response in bytes.
 const MAX_TOKEN_RESPONSE_BYTES: usize = 1 << 20;
+pub(crate) const MAX_REDIRECTS: usize = 10;
+/// `User-Agent` of all requests.
+pub(crate) const PRODUCT: &str = concat!("trireme/", env!("CARGO_PKG_VERSION"));
 /// `client_id` in requests to token servers.
 const CLIENT_ID: &str = "trireme";
 
@@ -114,8 +118,10 @@ pub(crate) async fn authorize(
     let scope = if scope.is_empty() { &default_scope } else { scope };
     let request = token_request(realm, service, scope, credential)?;
     let failed = |source| Error::Transport { method: "GET", url: realm.clone(), source };
-    let response =
-        timeout(RESPONSE_TIMEOUT + endpoint.dial_timeout, connections.send(endpoint, request));
+    let response = timeout(
+        RESPONSE_TIMEOUT + endpoint.dial_timeout,
+        follow_redirects(connections, endpoint, request),
+    );
     let response = response.await.map_err(|error| failed(error.into()))?.map_err(failed)?;
     let status = response.status();
     if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::BAD_REQUEST)
@@ -137,6 +143,35 @@ pub(crate) async fn authorize(
     Ok(authorization(&Credential { registry_token: token, ..Credential::default() }))
 }
 
+/// Target of a redirect; `None` for other responses.
+pub(crate) fn redirect(from: &Url, response: &Response<Incoming>) -> Option<Url> {
+    let to = response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?;
+    from.join(to.to_str().ok()?).ok()
+}
+
+/// Sends a token request. Its credentials, in a header or the body, stay with their origin.
+async fn follow_redirects(
+    connections: &Connections,
+    endpoint: &Endpoint,
+    mut request: Request<Full<Bytes>>,
+) -> Result<Response<Incoming>, Box<dyn std::error::Error + Send + Sync>> {
+    for _ in 0..=MAX_REDIRECTS {
+        let url: Url = request.uri().to_string().parse()?;
+        let response = connections.send(endpoint, request.clone()).await?;
+        let Some(next) = redirect(&url, &response) else { return Ok(response) };
+        let is_foreign = next.origin() != url.origin();
+        if is_foreign {
+            request.headers_mut().remove(AUTHORIZATION);
+        }
+        if is_foreign || !matches!(response.status().as_u16(), 307 | 308) {
+            *request.method_mut() = Method::GET;
+            *request.body_mut() = Full::default();
+        }
+        *request.uri_mut() = next.as_str().parse()?;
+    }
+    Err(format!("stopped after {MAX_REDIRECTS} redirects").into())
+}
+
 /// Creates a token request: an OAuth2 request with a refresh token, else one with user name and
 /// password, or an anonymous one.
 fn token_request(
@@ -148,7 +183,7 @@ fn token_request(
     let invalid_realm = || Error::Content(format!("invalid URL of a token server: {realm:?}"));
     let mut url: Url = realm.parse().map_err(|_| invalid_realm())?;
     let refresh = credential.map_or("", |credential| &credential.identity_token);
-    let request = Request::builder();
+    let request = Request::builder().header(USER_AGENT, PRODUCT);
     let request = if refresh.is_empty() {
         if !service.is_empty() {
             url.query_pairs_mut().append_pair("service", service);

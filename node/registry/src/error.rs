@@ -45,7 +45,9 @@ impl Error {
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Transport { .. } => true,
-            Self::Status { status, .. } => status.is_server_error() || status.as_u16() == 429,
+            Self::Status { status, .. } => {
+                status.is_server_error() || matches!(status.as_u16(), 408 | 429)
+            }
             _ => false,
         }
     }

@@ -35,10 +35,15 @@ impl Reference {
             _ => (rest, None),
         };
         let (registry, repository) = match path.split_once('/') {
-            Some((first, name)) if is_registry(first) => (first, name.to_owned()),
-            Some(_) => (DEFAULT_REGISTRY, path.to_owned()),
-            None => (DEFAULT_REGISTRY, format!("library/{path}")),
+            Some((first, name)) if first.strip_prefix("index.") == Some(DEFAULT_REGISTRY) => {
+                (DEFAULT_REGISTRY, name)
+            }
+            Some((first, name)) if is_registry(first) => (first, name),
+            _ => (DEFAULT_REGISTRY, path),
         };
+        let is_official = registry == DEFAULT_REGISTRY && !repository.contains('/');
+        let repository =
+            if is_official { format!("library/{repository}") } else { repository.to_owned() };
         if repository.bytes().any(|byte| byte.is_ascii_uppercase()) {
             return Err(invalid(&format!(": repository name ({repository}) must be lowercase")));
         }

@@ -1,10 +1,10 @@
 //! Access to one repository through its registry, mirrors and other nodes.
 
-use crate::auth::{self, Challenge};
+use crate::auth::{self, Challenge, MAX_REDIRECTS, PRODUCT};
 use crate::connect::Connections;
 use crate::{Credential, Endpoint, Error, Keyring, RESPONSE_TIMEOUT, Reference, Result, digest};
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, LOCATION, RANGE, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, RANGE, USER_AGENT};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -19,7 +19,6 @@ use url::Url;
 
 /// Maximum size of a manifest in bytes. Registries reject larger ones.
 const MAX_MANIFEST_BYTES: usize = 8 << 20;
-const MAX_REDIRECTS: usize = 10;
 /// Maximum number of attempts with all endpoints that make no progress before a download fails.
 const MAX_ATTEMPTS_WITHOUT_PROGRESS: u32 = 4;
 /// Delay before the second attempt. It doubles for each further one.
@@ -265,8 +264,24 @@ impl Repository {
         if *at < size { Err(failed("unexpected EOF".into())) } else { Ok(()) }
     }
 
-    /// Sends a request, handling authentication and redirects.
+    /// Sends a request, again if the last host is busy. Downloads of blobs have their own retries.
     async fn call(&self, endpoint: &Endpoint, call: &Call<'_>) -> Result<Response<Incoming>> {
+        let is_last = self.endpoints.last().is_some_and(|last| last.url == endpoint.url);
+        if is_last && matches!(call.object, Object::Manifest(_)) {
+            let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
+            for _ in 1..MAX_ATTEMPTS_WITHOUT_PROGRESS {
+                match self.call_once(endpoint, call).await {
+                    Err(error @ Error::Status { .. }) if error.is_outage() => {}
+                    result => return result,
+                }
+                backoff.sleep().await;
+            }
+        }
+        self.call_once(endpoint, call).await
+    }
+
+    /// Sends a request, handling authentication and redirects.
+    async fn call_once(&self, endpoint: &Endpoint, call: &Call<'_>) -> Result<Response<Incoming>> {
         let mut url = endpoint.url.clone();
         url.set_path(&format!(
             "{}/{}/{}",
@@ -277,10 +292,11 @@ impl Repository {
         if endpoint.mirror {
             url.query_pairs_mut().append_pair("ns", &self.reference.registry);
         }
-        let mut auth = self.authorized.lock().get(&endpoint.url).cloned();
-        let (mut has_answered_challenge, mut redirects) = (false, 0);
+        // Each origin gets only the answer to its own challenge.
+        let known = self.authorized.lock().get(&endpoint.url).cloned();
+        let mut auth: HashMap<_, _> = known.map(|one| (url.origin(), one)).into_iter().collect();
+        let (mut challengers, mut redirects) = (HashSet::new(), 0);
         loop {
-            let is_endpoint = url.origin() == endpoint.url.origin();
             let url_without_query = || {
                 let mut url = url.clone();
                 // Queries of redirects contain signatures.
@@ -289,7 +305,7 @@ impl Repository {
             };
             let failed =
                 |source| Error::Transport { method: call.method, url: url_without_query(), source };
-            let request = request(endpoint, call, &url, auth.as_ref().filter(|_| is_endpoint))?;
+            let request = request(endpoint, call, &url, auth.get(&url.origin()))?;
             let response = timeout(
                 RESPONSE_TIMEOUT + endpoint.dial_timeout,
                 self.connections.send(endpoint, request),
@@ -297,14 +313,12 @@ impl Repository {
             let response = response.await.map_err(|error| failed(error.into()))?.map_err(failed)?;
             let status = response.status();
             if status.is_success() {
-                if let Some(auth) = auth {
+                if let Some(auth) = auth.remove(&endpoint.url.origin()) {
                     self.authorized.lock().insert(endpoint.url.clone(), auth);
                 }
                 return Ok(response);
             }
-            let next =
-                response.headers().get(LOCATION).and_then(|to| url.join(to.to_str().ok()?).ok());
-            if let (true, Some(next)) = (status.is_redirection(), next) {
+            if let Some(next) = auth::redirect(&url, &response) {
                 redirects += 1;
                 if redirects > MAX_REDIRECTS {
                     return Err(failed("stopped after 10 redirects".into()));
@@ -312,28 +326,30 @@ impl Repository {
                 url = next;
                 continue;
             }
-            let challenge = Challenge::of(response.headers());
-            if let (StatusCode::UNAUTHORIZED, true, false, Some(challenge)) =
-                (status, is_endpoint, has_answered_challenge, challenge)
+            if status == StatusCode::UNAUTHORIZED
+                && challengers.insert(url.origin())
+                && let Some(challenge) = Challenge::of(response.headers())
+                && let Some(answer) = self.authorize(endpoint, &url, &challenge).await?
             {
-                has_answered_challenge = true;
-                auth = self.authorize(endpoint, &challenge).await?;
-                if auth.is_some() {
-                    continue;
-                }
+                auth.insert(url.origin(), answer);
+                continue;
             }
             return Err(self.status_error(call, status, url_without_query()));
         }
     }
 
-    /// Creates the `Authorization` header for a challenge of an endpoint.
+    /// Creates the `Authorization` header for a challenge of an endpoint, or of its redirect to `url`.
     async fn authorize(
         &self,
         endpoint: &Endpoint,
+        url: &Url,
         challenge: &Challenge,
     ) -> Result<Option<HeaderValue>> {
         let repository = &self.reference.repository;
-        let credential = if endpoint.mirror {
+        let credential = if url.origin() != endpoint.url.origin() {
+            // A registry could otherwise read another one with the credentials of the node.
+            None
+        } else if endpoint.mirror {
             // Mirrors do not get the credential of the registry.
             let name = format!("{}/{repository}", endpoint.url.authority());
             self.mirrors.find(&name).into_iter().next()
@@ -403,9 +419,8 @@ fn request(
     url: &Url,
     auth: Option<&HeaderValue>,
 ) -> Result<Request<Full<Bytes>>> {
-    let version = concat!("trireme/", env!("CARGO_PKG_VERSION"));
     let mut request =
-        Request::builder().method(call.method).uri(url.as_str()).header(USER_AGENT, version);
+        Request::builder().method(call.method).uri(url.as_str()).header(USER_AGENT, PRODUCT);
     if matches!(call.object, Object::Manifest(_)) {
         request = request.header(ACCEPT, MANIFEST_MEDIA_TYPES);
     }

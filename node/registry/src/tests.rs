@@ -14,6 +14,10 @@ fn references_are_split_into_registry_repository_and_tag_or_digest() {
     let full = |text: &str| parts(text).2;
     assert_eq!(full("busybox"), "docker.io/library/busybox:latest");
     assert_eq!(full("me/app:2"), "docker.io/me/app:2");
+    for host in ["", "index."].map(|old| format!("{old}{}", crate::reference::DEFAULT_REGISTRY)) {
+        assert_eq!(full(&format!("{host}/busybox")), full("busybox"));
+        assert_eq!(full(&format!("{host}/me/app")), full("me/app"));
+    }
     let (registry, repository, _) = parts("localhost:5000/a/b");
     assert_eq!((registry.as_str(), repository.as_str()), ("localhost:5000", "a/b"));
     let digest = format!("sha256:{}", "0a".repeat(32));
@@ -127,4 +131,58 @@ fn registries_without_configuration_use_https_except_on_loopback() {
     assert_eq!(tls.client.unwrap().1, dir.path().join("quay.io/me.key"));
     let error = hosts.endpoints("bad").unwrap_err().to_string();
     assert!(error.contains("bad/hosts.toml") && error.contains("server must be a URL"), "{error}");
+}
+
+/// A scripted server on loopback: gives each response to one request. Returns its address and the
+/// heads of the requests, in lower case.
+fn scripted(
+    responses: Vec<(String, &'static str)>,
+) -> (String, std::thread::JoinHandle<Vec<String>>) {
+    use std::io::{BufRead, BufReader, Write};
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let respond = move |(head, body): (String, &str)| {
+        let (mut stream, _) = listener.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let request: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).unwrap();
+        request.join("\n").to_lowercase()
+    };
+    (address, std::thread::spawn(move || responses.into_iter().map(respond).collect()))
+}
+
+#[tokio::test]
+async fn a_busy_registry_and_redirects_are_handled_and_credentials_stay_with_their_host() {
+    let digest = crate::digest(b"");
+    let redirect = |to: &str| (format!("307 Moved\r\nlocation: {to}"), "");
+    let challenge =
+        |at: &str| (format!("401 No\r\nwww-authenticate: Bearer realm=http://{at}"), "");
+    let token = |body| ("200 OK".to_owned(), body);
+    let (issuer, at_issuer) = scripted(vec![token(r#"{"token":"a"}"#), token(r#"{"token":"b"}"#)]);
+    let (login, at_login) = scripted(vec![redirect("/new"), redirect(&format!("http://{issuer}"))]);
+    let found = (format!("200 OK\r\ndocker-content-digest: {digest}"), "");
+    let (backend, at_backend) = scripted(vec![challenge(&issuer), found]);
+    let busy = ("429 Busy".to_owned(), "");
+    let (front, at_front) =
+        scripted(vec![busy, challenge(&login), redirect(&format!("http://{backend}"))]);
+    let repository = crate::Repository {
+        reference: Reference::parse(&format!("{front}/app")).unwrap(),
+        endpoints: Hosts::default().endpoints(&front).unwrap().split_off(1),
+        peers: Vec::new(),
+        peers_resolve: false,
+        credential: Some(Credential { username: "me".into(), ..Credential::default() }),
+        mirrors: Keyring::default(),
+        connections: crate::Connections::default(),
+        authorized: parking_lot::Mutex::default(),
+        unreachable: parking_lot::Mutex::default(),
+    };
+    assert_eq!(repository.resolve().await.unwrap(), digest);
+    let sent = [at_front, at_login, at_issuer, at_backend].map(|server| {
+        let requests = server.join().unwrap();
+        assert!(requests.iter().all(|head| head.contains("user-agent: trireme/")));
+        let lines = requests.iter().flat_map(|head| head.lines());
+        lines.filter_map(|line| line.strip_prefix("authorization: ")).collect::<Vec<_>>().join(",")
+    });
+    assert_eq!(sent, ["bearer a", "basic bwu6,basic bwu6", "", "bearer b"]);
 }
