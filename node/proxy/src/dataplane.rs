@@ -97,6 +97,7 @@ impl Dataplane {
         (self.is_outdated, self.is_inherited) = (committed.is_err(), false);
         committed?;
         if is_new_table {
+            self.add_loopback_chains();
             self.open_firewall();
         }
         self.chains.extend(new_chains);
@@ -120,6 +121,15 @@ impl Dataplane {
         // Docker may have been started meanwhile, or other rules loaded.
         self.open_firewall();
         Ok(())
+    }
+
+    /// Uses a transaction of its own, so that Services work on a kernel that rejects these rules.
+    fn add_loopback_chains(&mut self) {
+        let mut batch = Batch::new(&self.config.table);
+        layout::loopback::add_chains(&mut batch, &self.config);
+        if let Err(error) = self.netfilter.commit(batch) {
+            tracing::warn!(error = stdx::chain(&error), "host ports are closed on 127.0.0.1");
+        }
     }
 
     /// Accepts packets of pods in the host's firewall.

@@ -56,17 +56,23 @@ impl HostPorts {
     }
 }
 
-/// Rules of these host ports. They are never masqueraded, because responses pass this node anyway.
+/// Rules of these host ports. Responses pass this node anyway, so only clients on loopback are
+/// masqueraded.
 fn rules(ports: &[HostPort]) -> Rules {
     let mut rules = Rules::default();
     for port in ports {
         let Some(protocol) = Protocol::parse(Some(&port.protocol)) else { continue };
-        let frontend = Frontend { address: port.host_ip, protocol, port: port.host_port };
         let name = format!("{}:{}", port.host_ip, port.host_port);
         let group = Group { port: name, protocol, local: true };
         let backend = Backend { address: port.pod_ip, port: port.container_port };
-        let action = Action::Balance(group.clone(), Masquerade::Never);
-        rules.frontends.insert((Clients::All, frontend), action);
+        let loopback = port.host_ip.is_unspecified().then_some(Ipv4Addr::LOCALHOST);
+        for address in loopback.into_iter().chain([port.host_ip]) {
+            let frontend = Frontend { address, protocol, port: port.host_port };
+            let masquerade =
+                if address.is_loopback() { Masquerade::Always } else { Masquerade::Never };
+            let action = Action::Balance(group.clone(), masquerade);
+            rules.frontends.insert((Clients::All, frontend), action);
+        }
         rules.groups.insert(group, BTreeSet::from([backend]));
         rules.local_endpoints.insert(port.pod_ip);
     }

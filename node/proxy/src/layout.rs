@@ -5,6 +5,8 @@
 //! a slot number lead to an endpoint. All frontends with the same number of endpoints and the same
 //! options share a load-balancing chain, so adding an endpoint changes two elements and no rule.
 
+pub(crate) mod loopback;
+
 use crate::Config;
 use crate::nft::{Batch, Expressions, Meta, Register, SetSpec, Verdict};
 use crate::plan::{Clients, Masquerade};
@@ -262,6 +264,12 @@ fn add_nat_chains(batch: &mut Batch, config: &Config) {
     add_frontend_lookup(batch, "internal-clients", Set::InternalServices);
     let to_internal = Verdict::Jump("internal-clients".into());
     batch.base_chain("nat-prerouting", "nat", NF_INET_PRE_ROUTING, NF_IP_PRI_NAT_DST);
+    // Host ports on loopback are for the node alone. Without a translation, the kernel drops these.
+    let to_loopback = Expressions::new()
+        .destination(SCRATCH)
+        .mask(SCRATCH, [255, 0, 0, 0].into())
+        .equal(SCRATCH, &[127, 0, 0, 0]);
+    batch.rule("nat-prerouting", &to_loopback.verdict(&Verdict::Accept));
     let range = config.cluster_cidr;
     let from_pods = Expressions::new()
         .source(SCRATCH)

@@ -416,3 +416,50 @@ fn packets_of_pods_pass_a_firewall_that_drops_forwarded_packets() {
         });
     }
 }
+
+#[test]
+fn host_ports_on_loopback_are_open_to_the_node_alone() {
+    in_namespace(|| {
+        ip("addr add 10.0.0.1/24 dev lo");
+        std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
+        let (pod, outside) = (neighbour("pod", "10.244.0.9"), neighbour("outside", "192.0.2.9"));
+        within(&pod, || backend("10.244.0.9:8080", "pod"));
+        backend("127.0.0.1:2379", "node");
+        let port = |(host_ip, protocol, host_port): (&str, &str, u16)| HostPort {
+            host_ip: host_ip.parse().unwrap(),
+            protocol: protocol.into(),
+            host_port,
+            pod_ip: "10.244.0.9".parse().unwrap(),
+            container_port: 8080,
+        };
+        let ports = HostPorts::default();
+        let all = [("0.0.0.0", "TCP", 80), ("127.0.0.1", "TCP", 81), ("0.0.0.0", "UDP", 53)];
+        ports.set("u", all.map(port).into());
+        let rules = BTreeMap::from([(Owner::Pod("u".into()), ports.rules("u"))]);
+        Dataplane::open(config()).unwrap().apply(&rules).unwrap();
+        for address in ["127.0.0.1:80", "127.0.0.1:81"] {
+            assert_eq!(request(address).unwrap(), ("pod".into(), "10.0.0.1".into()));
+        }
+        assert_eq!(request("127.0.0.1:2379").unwrap(), ("node".into(), "127.0.0.1".into()));
+
+        let bind = |address: &str| {
+            let socket = std::net::UdpSocket::bind(address).unwrap();
+            socket.set_read_timeout(Some(Duration::from_secs(30))).map(|()| socket).unwrap()
+        };
+        let (server, client) = (within(&pod, || bind("10.244.0.9:8080")), bind("127.0.0.1:0"));
+        // The kernel verifies the checksums of datagrams that come in fragments.
+        let mut data = [7; 4000];
+        client.connect("127.0.0.1:53").and_then(|()| client.send(&data)).unwrap();
+        let (_, peer) = server.recv_from(&mut data).unwrap();
+        server.send_to(&data, peer).unwrap();
+        assert_eq!(client.recv(&mut data).unwrap(), data.len());
+
+        for (neighbour, address) in [(&outside, "127.0.0.1:81"), (&pod, "127.0.0.1:2379")] {
+            within(neighbour, || {
+                // Its own loopback interface is down, so it sends these packets to the node.
+                std::fs::write("/proc/sys/net/ipv4/conf/eth0/route_localnet", "1").unwrap();
+                assert_eq!(error(address), ErrorKind::TimedOut);
+            });
+        }
+    });
+}

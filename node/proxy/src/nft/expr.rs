@@ -72,6 +72,52 @@ impl Expressions {
         self.payload(to, NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2)
     }
 
+    /// Replaces the source address of this packet alone.
+    pub(crate) fn set_source(self, from: Register) -> Self {
+        self.set_address(from, 12)
+    }
+
+    /// Replaces the destination address of this packet alone.
+    pub(crate) fn set_destination(self, from: Register) -> Self {
+        self.set_address(from, 16)
+    }
+
+    fn set_address(self, from: Register, offset: u32) -> Self {
+        self.add("payload", |m| {
+            m.u32(2, NFT_PAYLOAD_NETWORK_HEADER).u32(3, offset).u32(4, 4).u32(5, from.number());
+            // Updates the checksums of the IP header and of the transport protocol.
+            m.u32(6, 1).u32(7, 10).u32(8, 1);
+        })
+    }
+
+    /// Loads the address that has opened the tracked connection.
+    pub(crate) fn client(self, to: Register) -> Self {
+        const NFT_CT_SRC_IP: u32 = 19;
+        self.add("ct", |m| {
+            m.u32(1, to.number()).u32(2, NFT_CT_SRC_IP).raw(3, &[0]);
+        })
+    }
+
+    /// Continues only for packets in one direction of a tracked connection.
+    pub(crate) fn direction(self, scratch: Register, is_reply: bool) -> Self {
+        const NFT_CT_DIRECTION: u32 = 1;
+        self.connection(scratch, NFT_CT_DIRECTION).equal(scratch, &[is_reply.into()])
+    }
+
+    /// Continues only if source and destination of the connection are both translated.
+    pub(crate) fn translated_both_ways(self, scratch: Register) -> Self {
+        const NFT_CT_STATUS: u32 = 2;
+        const IPS_NAT_MASK: u32 = 0x30;
+        let status = self.connection(scratch, NFT_CT_STATUS).bits(scratch, IPS_NAT_MASK, 0);
+        status.equal(scratch, &IPS_NAT_MASK.to_ne_bytes())
+    }
+
+    fn connection(self, to: Register, key: u32) -> Self {
+        self.add("ct", |m| {
+            m.u32(1, to.number()).u32(2, key);
+        })
+    }
+
     /// Loads packet metadata.
     pub(crate) fn meta(self, to: Register, key: Meta) -> Self {
         self.add("meta", |m| {
