@@ -49,3 +49,4 @@ pub use node_shutdown::config::GracefulShutdown;
 pub use pod::host_port::{HostPort, HostPorts};
 pub use run::{Links, run};
 pub use threshold::Threshold;
+pub use volume::kubelet_dir::unmount_exposed_volumes;

@@ -182,7 +182,7 @@ impl Runtime for Simulated {
 
     /// Accepts every runtime handler, except names that contain `missing`.
     fn features(&self) -> Features {
-        Features { self_fencing: true, ..Features::default() }
+        Features { self_fencing: true, image_volumes: true, ..Features::default() }
     }
 
     async fn set_lease(&self, term: lease::Term) -> Result<()> {

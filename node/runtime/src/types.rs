@@ -326,6 +326,19 @@ pub struct Container {
     pub user: (u32, u32, Vec<u32>),
 }
 
+impl Container {
+    /// Ids of the images of its root file system and of its volumes.
+    pub(crate) fn image_ids(&self) -> impl Iterator<Item = &String> {
+        let volumes = self.config.mounts.iter().filter_map(|mount| mount.image.as_ref());
+        volumes.map(|image| &image.id).chain([&self.image_id])
+    }
+
+    /// Whether an image is its root file system or one of its volumes.
+    pub fn uses(&self, image: &Image) -> bool {
+        self.image_ids().any(|id| image.is(id))
+    }
+}
+
 /// A change in the life cycle of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {

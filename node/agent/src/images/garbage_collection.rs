@@ -36,7 +36,7 @@ async fn collect(ctx: &Ctx, records: &mut HashMap<String, ImageRecord>) -> runti
     for image in &images {
         let record = records.entry(image.id.clone());
         let record = record.or_insert(ImageRecord { first_seen: now, last_used: None });
-        if containers.iter().any(|container| image.is(&container.image_id)) {
+        if containers.iter().any(|container| container.uses(image)) {
             record.last_used = Some(now);
         }
     }

@@ -8,8 +8,8 @@ use crate::error::{Error, Result};
 use crate::labels;
 use crate::volume;
 use k8s_openapi::api::core::v1::{Container, Pod, Volume, VolumeMount};
-use runtime::{ContainerConfig, Device, Mount};
-use std::collections::BTreeMap;
+use runtime::{ContainerConfig, Device, ImageMount, Mount};
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,8 @@ pub(crate) struct ContainerConfigBuilder<'a> {
     pub(crate) container: &'a Container,
     /// Number of earlier instances.
     pub(crate) attempt: u32,
+    /// Image ids by volume name.
+    pub(crate) volume_images: &'a HashMap<String, String>,
     pub(crate) env: Vec<(String, String)>,
     /// Allocatable memory of the node in bytes.
     pub(crate) memory_capacity: i64,
@@ -60,6 +62,7 @@ impl ContainerConfigBuilder<'_> {
             let (file, mount) = self.message_file(&id)?;
             labels.insert(labels::MESSAGE_FILE.into(), file.to_string_lossy().into_owned());
             mounts.push(mount);
+            volume::create_nested_mount_points(self.pod, &self.config.pod_dir(&id.uid), &mounts)?;
         }
         Ok(ContainerConfig {
             name: container.name.clone(),
@@ -126,7 +129,7 @@ impl ContainerConfigBuilder<'_> {
             let permissions = if read_only { "r" } else { "rwm" };
             Ok(Device {
                 source: volume::path(&dir, volume),
-                target: PathBuf::from(&device.device_path),
+                target: Path::new("/").join(&device.device_path),
                 permissions: permissions.into(),
             })
         });
@@ -135,6 +138,13 @@ impl ContainerConfigBuilder<'_> {
 
     fn volume_mount(&self, dir: &Path, at: usize, mount: &VolumeMount) -> Result<Mount> {
         let volume = self.volume(&mount.name, &mount.mount_path)?;
+        // The API accepts relative paths.
+        let target = Path::new("/").join(&mount.mount_path);
+        if let Some(id) = self.volume_images.get(&volume.name) {
+            let sub_path = self.sub_path(mount)?.unwrap_or_default();
+            let image = Some(ImageMount { id: id.clone(), sub_path });
+            return Ok(Mount { target, read_only: true, image, ..Mount::default() });
+        }
         let (read_only, mut options) = restrictions(dir, volume)?;
         if security_context::is_recursive_read_only(mount)? {
             options.push(Mount::RECURSIVE_READ_ONLY.into());
@@ -156,7 +166,7 @@ impl ContainerConfigBuilder<'_> {
         }
         Ok(Mount {
             source: Some(source),
-            target: PathBuf::from(&mount.mount_path),
+            target,
             read_only: mount.read_only.unwrap_or(false) || read_only,
             propagation: mount.mount_propagation.clone().unwrap_or_default(),
             options,
@@ -170,12 +180,22 @@ impl ContainerConfigBuilder<'_> {
         let Some(text) = mount.sub_path_expr.as_deref().filter(|text| !text.is_empty()) else {
             return Ok(own);
         };
-        let find = |name: &str| self.env.iter().find(|(key, _)| key == name);
+        // An empty value would mount the directory above the intended one.
+        let find = |name: &str| self.env.iter().find(|(key, text)| key == name && !text.is_empty());
         let missing = super::expansion::unresolved(text, |name| find(name).is_some());
-        if let Some(name) = missing.first() {
-            return Err(Error::Pod(format!("missing value for \"{name}\"")));
+        if !missing.is_empty() {
+            return Err(Error::Pod(format!("missing value for {}", missing.join(", "))));
         }
-        Ok(Some(expand(text, |name| find(name).map(|(_, value)| value.clone()))))
+        let path = expand(text, |name| find(name).map(|(_, value)| value.clone()));
+        // The words of upstream's `makeMounts`.
+        if path.starts_with('/') {
+            return Err(Error::Pod(format!("error SubPath `{path}` must not be an absolute path")));
+        }
+        if path.split('/').any(|part| part == "..") {
+            let message = format!("unable to provision SubPath `{path}`: must not contain '..'");
+            return Err(Error::Pod(message));
+        }
+        Ok(Some(path))
     }
 
     /// Creates the file for the container's termination message.

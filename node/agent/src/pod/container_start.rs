@@ -15,6 +15,7 @@ use client::events::Type;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod};
 use runtime::lease::Bound;
 use runtime::{ContainerConfig, Image};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub(super) struct ContainerStart<'a> {
     /// Number of earlier instances.
     pub(super) attempt: u32,
     pub(super) image: &'a Image,
+    /// Image ids by volume name.
+    pub(super) volume_images: &'a HashMap<String, String>,
     /// The Lease with which the container ends, if it must not run twice.
     pub(super) lease: Option<Bound>,
 }
@@ -128,6 +131,7 @@ impl ContainerStart<'_> {
             pod: self.pod,
             container: self.container,
             attempt: self.attempt,
+            volume_images: self.volume_images,
             env,
             memory_capacity: self.ctx.memory_bytes(),
             min_oom_score_adj: self.ctx.min_oom_score_adj,

@@ -1,5 +1,5 @@
-//! Images of containers: whether the one on the node may be used, pulls beside the worker, and
-//! `ImagePullBackOff`.
+//! Images of containers and their volumes: whether the one on the node may be used, pulls beside
+//! the worker, and `ImagePullBackOff`.
 
 use super::crash_loop_backoff::CrashLoopBackoff;
 use super::handle::{PodHandle, TaskResult};
@@ -9,6 +9,7 @@ use crate::ctx::Ctx;
 use client::events::Type;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime::Image;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::go_duration;
@@ -27,20 +28,34 @@ pub(super) struct ImageError {
     pub(super) retry_at: Option<Instant>,
 }
 
-/// The pull policy of a container; by default it follows from the image's tag.
-fn pull_policy(container: &Container) -> &str {
-    match container.image_pull_policy.as_deref() {
-        Some(policy) if !policy.is_empty() => policy,
-        _ if runtime::image::reference::is_latest(image_name(container)) => "Always",
-        _ => "IfNotPresent",
+/// A reference with its pull policy.
+#[derive(Clone, Copy)]
+struct Wanted<'a> {
+    image: &'a str,
+    policy: &'a str,
+}
+
+impl<'a> Wanted<'a> {
+    /// By default the policy follows from the image's tag.
+    fn new(image: Option<&'a str>, policy: Option<&'a str>) -> Self {
+        let image = image.unwrap_or_default();
+        let policy = match policy {
+            Some(policy) if !policy.is_empty() => policy,
+            _ if runtime::image::reference::is_latest(image) => "Always",
+            _ => "IfNotPresent",
+        };
+        Self { image, policy }
     }
 }
 
-fn image_name(container: &Container) -> &str {
-    container.image.as_deref().unwrap_or_default()
+/// The images that a container needs.
+pub(super) struct Images {
+    pub(super) root: Image,
+    /// Ids of the images of its volumes, by volume name.
+    pub(super) volumes: HashMap<String, String>,
 }
 
-/// A container that needs its image.
+/// A container that needs its images.
 pub(super) struct ImageRequest<'a> {
     pub(super) ctx: &'a Arc<Ctx>,
     pub(super) handle: &'a Arc<PodHandle>,
@@ -50,13 +65,41 @@ pub(super) struct ImageRequest<'a> {
 }
 
 impl ImageRequest<'_> {
-    /// Returns the image, or starts its pull as one of `tasks`; `None` while that runs.
+    /// Returns the images, or starts the next pull as one of `tasks`; `None` while that runs.
     pub(super) async fn resolve(
         &self,
         state: &mut WorkerState,
         tasks: &mut JoinSet<()>,
+    ) -> Result<Option<Images>, ImageError> {
+        let Container { name, image, image_pull_policy, volume_mounts, .. } = self.container;
+        let volumes = self.pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
+        // The container's own image comes last, because it alone can change meanwhile.
+        for volume in volumes.unwrap_or_default() {
+            let Some(source) = &volume.image else { continue };
+            let is_mounted = volume_mounts.iter().flatten().any(|mount| mount.name == volume.name);
+            let known = state.volume_images.get(name);
+            if !is_mounted || known.is_some_and(|known| known.contains_key(&volume.name)) {
+                continue;
+            }
+            let wanted = Wanted::new(source.reference.as_deref(), source.pull_policy.as_deref());
+            let Some(found) = self.resolve_one(wanted, state, tasks).await? else {
+                return Ok(None);
+            };
+            let known = state.volume_images.entry(name.clone()).or_default();
+            known.insert(volume.name.clone(), found.id);
+        }
+        let wanted = Wanted::new(image.as_deref(), image_pull_policy.as_deref());
+        let Some(root) = self.resolve_one(wanted, state, tasks).await? else { return Ok(None) };
+        Ok(Some(Images { root, volumes: state.volume_images.remove(name).unwrap_or_default() }))
+    }
+
+    async fn resolve_one(
+        &self,
+        wanted: Wanted<'_>,
+        state: &mut WorkerState,
+        tasks: &mut JoinSet<()>,
     ) -> Result<Option<Image>, ImageError> {
-        let (name, image) = (&self.container.name, image_name(self.container));
+        let (name, image) = (&self.container.name, wanted.image);
         let mut backoff = CrashLoopBackoff::default();
         if let Some(pull) = state.pulls.get(name).filter(|pull| pull.image == image) {
             match &pull.state {
@@ -69,13 +112,13 @@ impl ImageRequest<'_> {
                 PullState::Failed(error) => {
                     let retry_at = pull.backoff.retry_at();
                     if let Some(retry_at) = retry_at.filter(|at| *at > Instant::now()) {
-                        return Err(self.back_off(error, retry_at));
+                        return Err(self.back_off(image, error, retry_at));
                     }
                 }
             }
             backoff = pull.backoff.clone();
         }
-        if let Some(found) = self.local_image().await? {
+        if let Some(found) = self.local_image(wanted).await? {
             return Ok(Some(found));
         }
         let pull = ImagePull { image: image.to_owned(), state: PullState::Running, backoff };
@@ -87,7 +130,7 @@ impl ImageRequest<'_> {
             kind: self.kind,
             container: name.clone(),
             image: image.to_owned(),
-            policy: pull_policy(self.container).to_owned(),
+            policy: wanted.policy.to_owned(),
         };
         tasks.spawn(pull.run().in_current_span());
         Ok(None)
@@ -100,9 +143,8 @@ impl ImageRequest<'_> {
 
     /// Returns the image that is on the node, if policy and credentials let the Pod use it without
     /// a request to the registry.
-    async fn local_image(&self) -> Result<Option<Image>, ImageError> {
-        let (ctx, image) = (self.ctx, image_name(self.container));
-        let policy = pull_policy(self.container);
+    async fn local_image(&self, wanted: Wanted<'_>) -> Result<Option<Image>, ImageError> {
+        let (ctx, Wanted { image, policy }) = (self.ctx, wanted);
         let invalid = |error: String| {
             let message = format!("Failed to apply default image tag \"{image}\": {error}");
             self.event(Type::Warning, "InspectFailed", &message);
@@ -138,8 +180,8 @@ impl ImageRequest<'_> {
     }
 
     /// The error of a container that waits after a failed pull.
-    fn back_off(&self, error: &str, retry_at: Instant) -> ImageError {
-        let note = format!("Back-off pulling image \"{}\"", image_name(self.container));
+    fn back_off(&self, image: &str, error: &str, retry_at: Instant) -> ImageError {
+        let note = format!("Back-off pulling image \"{image}\"");
         self.event(Type::Normal, "BackOff", &note);
         ImageError {
             reason: FailureReason::ImagePullBackOff,

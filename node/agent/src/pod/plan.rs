@@ -346,8 +346,11 @@ fn awaits_post_start_hook(view: View, container: &Container, draft: &Draft) -> b
 }
 
 fn is_pulling(view: View, container: &Container) -> bool {
+    let volumes = view.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let images = volumes.filter_map(|volume| volume.image.as_ref()?.reference.as_ref());
     view.state.pulls.get(&container.name).is_some_and(|pull| {
-        Some(&pull.image) == container.image.as_ref() && matches!(pull.state, PullState::Running)
+        images.chain(&container.image).any(|image| *image == pull.image)
+            && matches!(pull.state, PullState::Running)
     })
 }
 

@@ -205,6 +205,8 @@ pub(crate) struct WorkerState {
     pub(crate) start_failures: HashMap<String, StartFailure>,
     /// By container name.
     pub(crate) pulls: HashMap<String, ImagePull>,
+    /// Image ids of the volumes of containers that wait for further images, by container and volume.
+    pub(crate) volume_images: HashMap<String, HashMap<String, String>>,
     pub(crate) sandbox_failure: Option<SandboxFailure>,
     /// Ids of containers that are being stopped, with the time at which they are killed.
     pub(crate) stopping: HashMap<String, Instant>,

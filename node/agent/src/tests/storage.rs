@@ -72,6 +72,7 @@ async fn the_event_for_an_unsupported_volume_names_its_kind_and_claim() {
     let mut spec = long_running();
     let claim = json!({"claimName": "orders-0"});
     spec["volumes"] = json!([{"name": "data", "persistentVolumeClaim": claim}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
     node.create_pod("pod", spec);
     let expected = "MountVolume.SetUp failed for volume \"pv\" : this node does not support volumes \
                     of kind iscsi (claim \"orders-0\")";

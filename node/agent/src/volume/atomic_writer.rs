@@ -6,15 +6,18 @@
 //! ..data -> ..2026_11_25_18_00_00.123456789     replaced by one rename
 //! cfg -> ..data/cfg                             path that containers open
 //! ```
+//!
+//! Mount points of other volumes are real files and directories among the links, so that they
+//! outlast updates.
 
+use super::mount;
 use super::payload::Payload;
 use crate::error::{Error, Result};
 use nix::unistd::{Gid, Uid, chown};
-use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 /// Link to the directory with the current files.
 const DATA_LINK: &str = "..data";
@@ -25,9 +28,8 @@ const MAX_DEPTH: usize = 32;
 
 /// Replaces the files of a volume; returns whether they have changed.
 pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result<bool> {
-    for name in payload.keys() {
-        check_path(name)?;
-    }
+    let cleaned = payload.iter().map(|(name, file)| Ok((clean_path(name)?, file.clone())));
+    let payload = &cleaned.collect::<Result<Payload>>()?;
     directory(dir, 0o755, group)?;
     let link = dir.join(DATA_LINK);
     // The target is deleted later, so it counts only if it is an entry of the volume.
@@ -35,7 +37,8 @@ pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result
     if let Some(old) = &old
         && contains_exactly(&dir.join(old), payload, group)
     {
-        return Ok(false);
+        // An earlier agent may have ended before this step.
+        return update_links(dir, Path::new("")).map(|()| false);
     }
     let stamp = jiff::Timestamp::now().strftime("..%Y_%m_%d_%H_%M_%S.%9f").to_string();
     let fresh = dir.join(&stamp);
@@ -54,7 +57,7 @@ pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result
     remove(&next)?;
     symlink(&stamp, &next).map_err(Error::io("link", &next))?;
     fs::rename(&next, &link).map_err(Error::io("switch", &link))?;
-    update_links(dir, payload)?;
+    update_links(dir, Path::new(""))?;
     if let Some(old) = old.filter(|old| old.as_os_str() != stamp.as_str()) {
         let old = dir.join(old);
         runtime::mounts::remove_tree(&old).map_err(Error::io("remove", &old))?;
@@ -66,7 +69,7 @@ pub(crate) fn write(dir: &Path, payload: &Payload, group: Option<u32>) -> Result
 pub(crate) fn directory(dir: &Path, mode: u32, group: Option<u32>) -> Result<()> {
     fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
     set_owner(dir, None, group)?;
-    let mode = if group.is_some() { mode | 0o2770 } else { mode };
+    let mode = if group.is_some() { mode | 0o2550 } else { mode };
     let meta = fs::metadata(dir).map_err(Error::io("stat", dir))?;
     if meta.mode() & 0o7777 != mode {
         let mode = Permissions::from_mode(mode);
@@ -88,15 +91,31 @@ fn set_owner(path: &Path, user: Option<u32>, group: Option<u32>) -> Result<()> {
         .map_err(Error::io("change owner of", path))
 }
 
-/// Rejects paths that lead out of the volume or collide with the writer's links.
-fn check_path(name: &str) -> Result<()> {
-    let path = Path::new(name);
-    let plain = path.components().all(|part| matches!(part, Component::Normal(_)));
-    if plain && !name.is_empty() && !name.starts_with("..") {
-        Ok(())
+/// Normalizes a path. Rejects one that leads out of the volume or collides with the writer's links.
+fn clean_path(name: &str) -> Result<String> {
+    let parts = Path::new(name).components().filter(|part| *part != Component::CurDir);
+    let plain = parts.clone().all(|part| matches!(part, Component::Normal(_)));
+    let clean = parts.collect::<PathBuf>().to_string_lossy().into_owned();
+    if plain && !clean.is_empty() && !clean.starts_with("..") {
+        Ok(clean)
     } else {
         Err(Error::Pod(format!("invalid path {name:?} in a volume")))
     }
+}
+
+/// Creates the mount point of another volume, which the runtime can't do in a read-only one.
+pub(crate) fn create_mount_point(dir: &Path, path: &Path, is_dir: bool) -> Result<()> {
+    let name = clean_path(&path.to_string_lossy())?;
+    for below in parents(&name).into_iter().chain(is_dir.then_some(Path::new(&name))) {
+        let visible = dir.join(below);
+        if visible.is_symlink() {
+            remove(&visible)?;
+        }
+        directory(&visible, 0o755, None)?;
+        update_links(dir, below)?;
+    }
+    let point = dir.join(&name);
+    mount::create_mount_point(&point, is_dir).map_err(Error::io("create", &point))
 }
 
 /// Directories above a relative path, outermost first.
@@ -107,27 +126,29 @@ fn parents(name: &str) -> Vec<&Path> {
     all
 }
 
-/// First components of all paths, which are the visible entries of the volume.
-fn top_level_names(payload: &Payload) -> BTreeSet<&str> {
-    payload.keys().filter_map(|name| name.split('/').next()).collect()
-}
-
-/// Creates links for the visible entries, and removes those of files that are gone.
-fn update_links(dir: &Path, payload: &Payload) -> Result<()> {
-    let names = top_level_names(payload);
-    for entry in fs::read_dir(dir).map_err(Error::io("read", dir))?.flatten() {
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        if !name.starts_with("..") && !names.contains(name.as_ref()) {
-            remove(&entry.path())?;
+/// Creates links for the entries of a visible directory, and removes those of files that are gone.
+fn update_links(dir: &Path, below: &Path) -> Result<()> {
+    let mut pending = vec![below.to_owned()];
+    while let Some(below) = pending.pop() {
+        let (visible, data) = (dir.join(&below), Path::new(DATA_LINK).join(&below));
+        for entry in fs::read_dir(&visible).map_err(Error::io("read", &visible))?.flatten() {
+            let (path, name) = (entry.path(), below.join(entry.file_name()));
+            if path.is_symlink() && !path.exists() {
+                remove(&path)?;
+            } else if !path.is_symlink()
+                && path.is_dir()
+                && !name.to_string_lossy().starts_with("..")
+            {
+                pending.push(name);
+            }
         }
-    }
-    for name in names {
-        let link = dir.join(name);
-        let target = Path::new(DATA_LINK).join(name);
-        if fs::read_link(&link).ok().as_ref() != Some(&target) {
-            remove(&link)?;
-            symlink(&target, &link).map_err(Error::io("link", &link))?;
+        let up: PathBuf = below.components().map(|_| Component::ParentDir).collect();
+        for entry in fs::read_dir(dir.join(&data)).into_iter().flatten().flatten() {
+            let link = visible.join(entry.file_name());
+            if !link.exists() {
+                let target = up.join(&data).join(entry.file_name());
+                symlink(target, &link).map_err(Error::io("link", &link))?;
+            }
         }
     }
     Ok(())
@@ -192,7 +213,7 @@ mod tests {
     #[test]
     fn paths_outside_of_the_volume_are_rejected() {
         let dir = crate::testing::Dir::new("atomic-names");
-        for name in ["../x", "/etc/x", "..data", "a/../../x", ""] {
+        for name in ["../x", "/etc/x", "..data", "a/../../x", "", ".", "./..data"] {
             assert!(write(dir.path(), &payload(&[(name, "1")]), None).is_err(), "{name}");
         }
     }
@@ -205,5 +226,23 @@ mod tests {
         symlink("../other", volume.join(DATA_LINK)).unwrap();
         write(&volume, &payload(&[("a", "1")]), None).unwrap();
         assert!(other.exists() && volume.join("a").exists());
+    }
+
+    #[test]
+    fn mount_points_outlast_updates_and_hide_no_file() {
+        let dir = crate::testing::Dir::new("atomic-nested");
+        let path = |name: &str| dir.path().join(name);
+        write(dir.path(), &payload(&[("./d//x", "1"), ("d/old", "")]), None).unwrap();
+        let points = [("tls", true), ("d/more/deep", true), ("d/file", false)];
+        let inodes = points.map(|(name, is_dir)| {
+            create_mount_point(dir.path(), Path::new(name), is_dir).unwrap();
+            path(name).metadata().unwrap().ino()
+        });
+        assert_eq!(fs::read_to_string(path("d/x")).unwrap(), "1");
+        write(dir.path(), &payload(&[("d/x", "2"), ("d/more/y", "3")]), None).unwrap();
+        assert_eq!(points.map(|(name, _)| path(name).metadata().unwrap().ino()), inodes);
+        assert_eq!(["d/x", "d/more/y"].map(|one| fs::read(path(one)).unwrap()), [b"2", b"3"]);
+        assert!(!path("d/old").is_symlink());
+        assert!(create_mount_point(dir.path(), Path::new("../x"), true).is_err());
     }
 }

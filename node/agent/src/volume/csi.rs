@@ -61,8 +61,39 @@ pub(crate) async fn mount_persistent(
     }
     mount.stage(source.node_stage_secret_ref.as_ref()).await?;
     mount.publish(source.node_publish_secret_ref.as_ref()).await?;
+    mount.set_owner().await?;
     expansion::expand(&mount, volume).await?;
     mount.bind()
+}
+
+/// Publishes the mounted PersistentVolumes of a Pod again whose drivers want that
+/// (`requiresRepublish`), with new tokens and Secrets. Returns whether there are any.
+pub(crate) async fn republish_persistent(ctx: &Ctx, pod: &Pod) -> Result<bool> {
+    let mut has_any = false;
+    for (dir, record) in published::of_pod(&ctx.config, &spec::id(pod).uid)? {
+        if !record.is_persistent()
+            || find_settings(ctx, &record.driver_name).await?.spec.requires_republish != Some(true)
+        {
+            continue;
+        }
+        has_any = true;
+        let volume = ctx.client.get::<PersistentVolume>("", &record.spec_volume_id).await?;
+        let (spec, source) = source(&volume)?;
+        let claim = spec.claim_ref.as_ref().and_then(|claim| claim.name.as_ref());
+        let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
+        let read_only = volumes.unwrap_or_default().iter().any(|volume| {
+            let used = volume.persistent_volume_claim.as_ref();
+            used.is_some_and(|used| Some(&used.claim_name) == claim && used.read_only == Some(true))
+        });
+        let mut mount = persistent(ctx, pod, &volume, (&dir, read_only)).await?;
+        let _guard = ctx.csi.lock(&record).await;
+        if mount.settings.spec.attach_required != Some(false) {
+            mount.volume.publish_context =
+                attachment::wait(ctx, &record.spec_volume_id, source).await?;
+        }
+        mount.publish(source.node_publish_secret_ref.as_ref()).await?;
+    }
+    Ok(has_any)
 }
 
 fn source(
@@ -177,6 +208,7 @@ async fn publish_inline<'a>(
         namespace: pod.metadata.namespace.clone(),
     });
     mount.publish(secret.as_ref()).await?;
+    mount.set_owner().await?;
     Ok(mount)
 }
 
@@ -303,12 +335,12 @@ impl VolumeMount<'_> {
         let paths = (staging.as_deref(), target.as_path());
         let published = self.driver.publish(&volume, paths, self.read_only, secrets).await;
         let name = &self.record.spec_volume_id;
-        published.map_err(|error| failed("MountVolume.SetUp", name, &error.to_string()))?;
-        self.set_owner(target).await
+        published.map_err(|error| failed("MountVolume.SetUp", name, &error.to_string()))
     }
 
     /// Gives the files to the Pod's `fsGroup`, if the driver's `fsGroupPolicy` says so.
-    async fn set_owner(&self, target: PathBuf) -> Result<()> {
+    async fn set_owner(&self) -> Result<()> {
+        let target = self.dir().join(published::MOUNT);
         let Some(group) = security_context::fs_group(self.pod) else { return Ok(()) };
         let applies = match self.settings.spec.fs_group_policy.as_deref() {
             Some("File") => true,

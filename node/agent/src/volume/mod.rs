@@ -10,7 +10,9 @@ pub(crate) mod claim;
 pub(crate) mod cluster_trust_bundle;
 pub(crate) mod command;
 pub(crate) mod csi;
+mod empty_dir;
 pub(crate) mod host_path;
+pub(crate) mod kubelet_dir;
 pub(crate) mod local_provisioner;
 pub(crate) mod mount;
 pub(crate) mod ownership;
@@ -25,17 +27,19 @@ use crate::ctx::Ctx;
 use crate::error::{Error, Result};
 use crate::pod::downward_api::DownwardApiContext;
 use crate::pod::handle::PodHandle;
-use crate::pod::security_context;
-use k8s_openapi::api::core::v1::{Pod, ProjectedVolumeSource, Volume};
+use crate::pod::{security_context, spec};
+use k8s_openapi::api::core::v1::{Container, Pod, ProjectedVolumeSource, Volume};
 use payload::{KeyProjection, Payload};
 use pod_certificate::PodCertificates;
 use service_account_token::Tokens;
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Interval at which volumes are published again whose drivers want that.
+/// Interval at which volumes are published again whose drivers want that, and at which a failed
+/// update is repeated.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
@@ -43,6 +47,9 @@ pub(crate) struct Volumes {
     tokens: Tokens,
     certificates: PodCertificates,
     republish_at: Option<Instant>,
+    republish_claims_at: Option<Instant>,
+    /// Names of the volumes that this agent has prepared at least once.
+    ready: HashSet<String>,
 }
 
 /// Directory of a volume's kind below the Pod's `volumes`.
@@ -53,12 +60,12 @@ fn plugin_dir(volume: &Volume) -> &'static str {
         Volume { downward_api: Some(_), .. } => "kubernetes.io~downward-api",
         Volume { projected: Some(_), .. } => "kubernetes.io~projected",
         Volume { image: Some(_), .. } => "kubernetes.io~image",
-        Volume { nfs: Some(_), .. } => "kubernetes.io~nfs",
+        Volume { nfs: Some(_), .. } => kubelet_dir::NFS,
         Volume { csi: Some(_), .. } => csi::PLUGIN_DIR,
         Volume { persistent_volume_claim: Some(_), .. } | Volume { ephemeral: Some(_), .. } => {
             persistent_volume::PLUGIN_DIR
         }
-        _ => "kubernetes.io~empty-dir",
+        _ => kubelet_dir::EMPTY_DIR,
     }
 }
 
@@ -87,11 +94,49 @@ pub(crate) fn is_read_only(volume: &Volume) -> bool {
     is_read_only_claim
         || volume.csi.as_ref().is_some_and(|source| source.read_only == Some(true))
         || volume.nfs.as_ref().is_some_and(|source| source.read_only == Some(true))
-        // The agent replaces the files of the others.
-        || volume.config_map.is_some()
+        || is_written_by_agent(volume)
+}
+
+fn is_written_by_agent(volume: &Volume) -> bool {
+    volume.config_map.is_some()
         || volume.secret.is_some()
         || volume.downward_api.is_some()
         || volume.projected.is_some()
+}
+
+/// Names of the volumes that a container has as mounts or devices.
+fn used_by(container: &Container) -> impl Iterator<Item = &String> {
+    let devices = container.volume_devices.iter().flatten().map(|device| &device.name);
+    container.volume_mounts.iter().flatten().map(|mount| &mount.name).chain(devices)
+}
+
+/// Whether a volume is set up. As upstream, one that no container uses can't delay the Pod.
+fn is_needed(pod: &Pod, volume: &Volume) -> bool {
+    let uses = |container: &Container| used_by(container).any(|name| *name == volume.name);
+    volume.empty_dir.is_some() || spec::containers(pod).iter().any(|(_, one)| uses(one))
+}
+
+/// Creates the mount points of a container that lie in volumes which the agent writes (upstream's
+/// `MakeNestedMountpoints`).
+pub(crate) fn create_nested_mount_points(
+    pod: &Pod,
+    pod_dir: &Path,
+    mounts: &[runtime::Mount],
+) -> Result<()> {
+    let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let written: Vec<_> =
+        volumes.filter(|one| is_written_by_agent(one)).map(|one| path(pod_dir, one)).collect();
+    for inner in mounts {
+        let mut above = inner.target.ancestors().skip(1);
+        if let Some(outer) = above.find_map(|dir| mounts.iter().find(|outer| outer.target == dir))
+            && let Some(dir) = outer.source.as_ref().filter(|source| written.contains(source))
+            && let Ok(below) = inner.target.strip_prefix(&outer.target)
+        {
+            let is_dir = inner.source.as_ref().is_none_or(|source| source.is_dir());
+            atomic_writer::create_mount_point(dir, below, is_dir)?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the volume to an error, in the words of upstream's event.
@@ -116,20 +161,48 @@ impl Volumes {
         self.republish_at = None;
         let mut result = Ok(());
         for volume in volumes.into_iter().flatten() {
+            if !is_needed(pod, volume) {
+                continue;
+            }
             let prepared = if let Some(claim) = claim::name(pod, volume) {
                 persistent_volume::prepare(ctx, pod, volume, (&claim, path(&dir, volume))).await
             } else {
                 let prepared = self.prepare_one(&sources, &dir, volume).await;
                 prepared.map_err(|error| setup_failed(volume, &error))
             };
+            if prepared.is_ok() && self.ready.insert(volume.name.clone()) {
+                let (kind, root) = (plugin_dir(volume), &ctx.config.kubelet_dir);
+                if kind == persistent_volume::PLUGIN_DIR {
+                    self.republish_claims_at = Some(Instant::now() + REPUBLISH_INTERVAL);
+                } else if volume.empty_dir.is_some() || volume.nfs.is_some() {
+                    let at = path(&dir, volume);
+                    kubelet_dir::expose(root, &handle.id.uid, (kind, &volume.name), &at);
+                }
+            }
             result = result.and(prepared);
         }
-        result
+        if self.republish_claims_at.is_some_and(|at| at <= Instant::now()) {
+            let has_any = csi::republish_persistent(ctx, pod).await;
+            let next = Instant::now() + REPUBLISH_INTERVAL;
+            self.republish_claims_at = (!matches!(has_any, Ok(false))).then_some(next);
+            result = result.and(has_any.map(drop));
+        }
+        result.inspect_err(|_| self.republish_at = Some(Instant::now() + REPUBLISH_INTERVAL))
+    }
+
+    /// Name of a container's volume that has not been prepared.
+    pub(crate) fn missing_for<'a>(&self, container: &'a Container) -> Option<&'a String> {
+        used_by(container).find(|name| !self.ready.contains(*name))
     }
 
     /// Time at which the volumes must be prepared again, because a token or a CSI driver is due.
     pub(crate) fn refresh_at(&self) -> Option<Instant> {
-        self.tokens.renew_at().into_iter().chain(self.republish_at).min()
+        self.tokens
+            .renew_at()
+            .into_iter()
+            .chain(self.republish_at)
+            .chain(self.republish_claims_at)
+            .min()
     }
 
     async fn prepare_one(
@@ -149,6 +222,12 @@ impl Volumes {
                     self.republish_at = Some(Instant::now() + REPUBLISH_INTERVAL);
                 }
                 return Ok(());
+            }
+            // The runtime mounts it with each container.
+            Volume { image: Some(_), .. } => {
+                let is_supported = sources.ctx.runtime.features().image_volumes;
+                let reason = "the container runtime of this node does not support image volumes";
+                return if is_supported { Ok(()) } else { Err(Error::Pod(reason.into())) };
             }
             Volume { nfs: Some(source), .. } => {
                 return persistent_volume::prepare_nfs(source, at).await;
@@ -172,7 +251,14 @@ impl Volumes {
             Volume { projected: Some(source), .. } => {
                 self.projected(sources, &volume.name, source).await
             }
-            _ => return empty_dir(pod, volume, &at),
+            _ => {
+                if let Some(kind) = unsupported_kind(volume) {
+                    let reason = format!("this node does not support volumes of kind {kind}");
+                    return Err(Error::Pod(reason));
+                }
+                let source = volume.empty_dir.clone().unwrap_or_default();
+                return empty_dir::prepare(pod, &source, &at, sources.ctx.memory_bytes());
+            }
         };
         let payload = payload.map_err(Error::Pod)?;
         if volume.config_map.is_none() {
@@ -271,25 +357,6 @@ impl SourceReader<'_> {
     }
 }
 
-/// Creates an emptyDir, which all users in the Pod may write to. A volume without any source is one
-/// too.
-fn empty_dir(pod: &Pod, volume: &Volume, at: &Path) -> Result<()> {
-    if let Some(kind) = unsupported_kind(volume) {
-        let reason = format!("this node does not support volumes of kind {kind}");
-        return Err(Error::Pod(reason));
-    }
-    let source = volume.empty_dir.clone().unwrap_or_default();
-    match source.medium.as_deref().unwrap_or_default() {
-        "Memory" => {
-            let limit = source.size_limit.as_ref().map(crate::resource_list::integer_value);
-            mount::tmpfs(at, limit.filter(|limit| *limit > 0))?;
-        }
-        "" => {}
-        medium => return Err(Error::Pod(format!("unknown storage medium {medium:?}"))),
-    }
-    atomic_writer::directory(at, 0o777, security_context::fs_group(pod))
-}
-
 /// Name of the source of a volume that has one, but no `emptyDir`.
 fn unsupported_kind(volume: &Volume) -> Option<String> {
     let fields = serde_json::to_value(volume).ok()?;
@@ -299,7 +366,9 @@ fn unsupported_kind(volume: &Volume) -> Option<String> {
 /// Unmounts the volumes of a Pod that has ended, and removes its directory.
 pub(crate) async fn remove(ctx: &Ctx, uid: &str) -> Result<()> {
     let pod_dir = ctx.config.pod_dir(uid);
+    let exposed = (ctx.config.kubelet_dir.clone(), uid.to_owned());
     let removal = tokio::task::spawn_blocking(move || {
+        kubelet_dir::unmount_exposed_volumes(&exposed.0, &exposed.1)?;
         mount::unmount_below(&pod_dir)?;
         block_device::detach(&pod_dir)?;
         persistent_volume::remove_mount_points(&pod_dir)?;

@@ -6,6 +6,10 @@ use runtime::mounts::{self, MountPoint};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Whether the kernel has rejected the option `noswap`. It logs each attempt.
+static LACKS_NOSWAP: AtomicBool = AtomicBool::new(false);
 
 /// Mount options that protect. A remount clears those that it does not repeat.
 const RESTRICTIONS: [(&str, MsFlags); 4] = [
@@ -16,15 +20,25 @@ const RESTRICTIONS: [(&str, MsFlags); 4] = [
 ];
 
 /// Mounts a tmpfs, unless a file system is mounted there already.
-pub(crate) fn tmpfs(dir: &Path, max_bytes: Option<i64>) -> Result<()> {
+pub(crate) fn tmpfs(dir: &Path, options: Option<&str>) -> Result<()> {
+    let options = options.unwrap_or("mode=1777");
+    // Keeps Secrets out of swap space, from Linux 6.4 on.
+    if !LACKS_NOSWAP.load(Relaxed) && in_memory("tmpfs", dir, &format!("{options},noswap")).is_ok()
+    {
+        return Ok(());
+    }
+    in_memory("tmpfs", dir, options).inspect(|()| LACKS_NOSWAP.store(true, Relaxed))
+}
+
+/// Mounts a file system without a device, unless one is mounted there already.
+pub(super) fn in_memory(kind: &str, dir: &Path, options: &str) -> Result<()> {
     fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
     if is_mount_point(dir) {
         return Ok(());
     }
-    let options = max_bytes.map(|max| format!("size={max}"));
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("tmpfs"), dir, Some("tmpfs"), flags, options.as_deref())
-        .map_err(Error::io("mount tmpfs at", dir))
+    mount(Some(kind), dir, Some(kind), flags, Some(options))
+        .map_err(Error::io(&format!("mount {kind} at"), dir))
 }
 
 /// Bind-mounts `source` at `target`, which is created if it is missing.
@@ -40,7 +54,7 @@ pub(crate) fn bind(source: &Path, target: &Path) -> Result<()> {
 }
 
 /// Creates a directory or an empty file. An existing file is not opened: data may be mounted there.
-fn create_mount_point(path: &Path, is_dir: bool) -> std::io::Result<()> {
+pub(super) fn create_mount_point(path: &Path, is_dir: bool) -> std::io::Result<()> {
     fs::create_dir_all(stdx::file::parent(path))?;
     let created = if is_dir { fs::create_dir(path) } else { fs::File::create_new(path).map(drop) };
     match created {

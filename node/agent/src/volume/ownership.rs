@@ -15,6 +15,8 @@ const DIRECTORY_MODE: u32 = FILE_MODE | 0o2110;
 /// Gives a directory and everything below it to a group. With `only_on_mismatch`
 /// (`fsGroupChangePolicy: OnRootMismatch`), nothing changes if the directory itself has group and
 /// mode already.
+///
+/// As upstream, files that can't be changed are logged and skipped: a file server may deny it to root.
 pub(crate) fn set_fs_group(dir: &Path, group: u32, only_on_mismatch: bool) -> Result<()> {
     let root = File::open(dir).map_err(Error::io("open", dir))?;
     let meta = root.metadata().map_err(Error::io("stat", dir))?;
@@ -22,26 +24,33 @@ pub(crate) fn set_fs_group(dir: &Path, group: u32, only_on_mismatch: bool) -> Re
         return Ok(());
     }
     let mut paths = entries(&root, Path::new("")).map_err(Error::io("read", dir))?;
+    let mut failure = None;
     while let Some(path) = paths.pop() {
-        match visit(&root, &path, group) {
+        match visit(&root, &path, group, &mut paths) {
             // Another Pod may be using the volume.
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            below => paths.extend(below.map_err(Error::io("change group of", &dir.join(path)))?),
+            Err(error) if error.kind() != ErrorKind::NotFound => failure = Some((path, error)),
+            _ => {}
         }
     }
     // The root comes last, so that an interrupted change shows as a mismatch.
-    set_group(&root, group).map_err(Error::io("change group of", dir))
+    let of_root = set_group(&root, group).err().map(|error| (PathBuf::new(), error));
+    if let Some((path, error)) = of_root.or(failure) {
+        tracing::warn!(example = ?dir.join(path), %error, "fsGroup not applied to all files");
+    }
+    Ok(())
 }
 
-/// Changes one file; returns the entries of a directory. The file is opened without following links,
-/// because a running Pod can replace any part of its path by a link to a file of the node.
-fn visit(root: &File, path: &Path, group: u32) -> io::Result<Vec<PathBuf>> {
+/// Changes one file; adds the entries of a directory to `paths`. The file is opened without following
+/// links, because a running Pod can replace any part of its path by a link to a file of the node.
+fn visit(root: &File, path: &Path, group: u32, paths: &mut Vec<PathBuf>) -> io::Result<()> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
     let file = File::from(openat2(root, path, how)?);
-    set_group(&file, group)?;
-    if file.metadata()?.is_dir() { entries(&file, path) } else { Ok(Vec::new()) }
+    if file.metadata()?.is_dir() {
+        paths.extend(entries(&file, path)?);
+    }
+    set_group(&file, group)
 }
 
 fn entries(dir: &File, path: &Path) -> io::Result<Vec<PathBuf>> {
@@ -99,8 +108,23 @@ mod tests {
         fs::create_dir(&root).and_then(|()| fs::write(&outside, "")).unwrap();
         std::os::unix::fs::symlink(dir.path(), root.join("link")).unwrap();
         set_fs_group(&root, 7, false).unwrap();
-        assert!(visit(&File::open(&root).unwrap(), Path::new("link/outside"), 7).is_err());
+        assert!(
+            visit(&File::open(&root).unwrap(), Path::new("link/outside"), 7, &mut Vec::new())
+                .is_err()
+        );
         let group = |path: &Path| path.symlink_metadata().unwrap().gid();
         assert_eq!([group(&root.join("link")), group(dir.path()), group(&outside)], [7, 0, 0]);
+    }
+
+    #[test]
+    fn files_that_cannot_be_changed_are_skipped() {
+        requirements::require!(Root);
+        let dir = crate::testing::Dir::new("ownership-denied");
+        let [fixed, file] = ["fixed", "file"].map(|name| dir.path().join(name));
+        crate::volume::mount::tmpfs(&fixed, None).unwrap();
+        crate::volume::mount::make_read_only(&fixed).unwrap();
+        fs::write(&file, "").unwrap();
+        set_fs_group(dir.path(), 7, false).unwrap();
+        assert_eq!([fixed, file].map(|path| path.metadata().unwrap().gid()), [0, 7]);
     }
 }

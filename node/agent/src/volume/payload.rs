@@ -45,7 +45,7 @@ pub(crate) fn config_map(
         let binary = map.binary_data.iter().flatten();
         data.extend(binary.map(|(key, value)| (key.clone(), value.0.clone())));
     }
-    project_keys(&data, keys, optional, "config")
+    project_keys(&data, keys, optional, "config").map_err(|error| format!("configmap {error}"))
 }
 
 /// The files of a Secret; none if it does not exist.
@@ -116,8 +116,7 @@ pub(crate) fn downward_api(
 pub(crate) fn credential(pod: &Pod, text: String, mode: Option<i32>) -> File {
     let user = security_context::common_user(pod);
     let (mode, user) = match (security_context::fs_group(pod), user) {
-        (Some(_), _) => (0o600, None),
-        (None, Some(user)) => (0o600, Some(user)),
+        (Some(_), _) | (_, Some(_)) => (0o600, user),
         (None, None) => (mode_of(None, mode), None),
     };
     File { bytes: text.into_bytes(), mode, user }
@@ -144,7 +143,7 @@ mod tests {
         .unwrap();
         let some = KeyProjection { items: Some(&items), mode: None };
         let text = config_map(Some(&map), some, false).unwrap_err();
-        assert_eq!(text, "references non-existent config key: no");
+        assert_eq!(text, "configmap references non-existent config key: no");
         let files = config_map(Some(&map), some, true).unwrap();
         assert_eq!(
             (files["dir/x"].bytes.as_slice(), files["dir/x"].mode),

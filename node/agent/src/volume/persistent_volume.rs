@@ -3,7 +3,7 @@
 //! A volume is formatted and its ownership is set before it is mounted at its final path. A mount
 //! there is therefore ready for containers, also when a restarted agent finds it.
 
-use super::{block_device, claim, command, csi, host_path, mount, ownership};
+use super::{block_device, claim, command, csi, host_path, kubelet_dir, mount, ownership};
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
 use crate::pod::security_context;
@@ -57,7 +57,18 @@ pub(crate) async fn prepare(
         only_on_mismatch: policy == Some("OnRootMismatch"),
     };
     let claim = claim.to_owned();
-    mount::spawn_blocking(move || mount.run(&found, &claim)).await
+    let (root, uid) = (ctx.config.kubelet_dir.clone(), uid.to_owned());
+    mount::spawn_blocking(move || {
+        mount.run(&found, &claim)?;
+        if !claim::is_block(&found) {
+            let is_nfs = found.spec.is_some_and(|spec| spec.nfs.is_some());
+            let kind = if is_nfs { kubelet_dir::NFS } else { kubelet_dir::LOCAL };
+            let name = found.metadata.name.unwrap_or_default();
+            kubelet_dir::expose(&root, &uid, (kind, &name), &mount.at);
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Mounts an `nfs` volume of a Pod's spec, unless it is mounted already.

@@ -25,6 +25,11 @@ pub(crate) fn prepare(volume: &Path, sub: &str, target: &Path) -> Result<PathBuf
             create_dirs(&root, relative)?;
             open(&root, relative)
         }
+        // An absolute link in a directory of the node may lead back into it.
+        Err(nix::Error::EXDEV) => match resolve_on_node(volume, relative) {
+            Some(inside) => open(&root, &inside),
+            None => Err(nix::Error::EXDEV),
+        },
         found => found,
     };
     let found = found.map_err(|error| match error {
@@ -36,6 +41,12 @@ pub(crate) fn prepare(volume: &Path, sub: &str, target: &Path) -> Result<PathBuf
     cleared.map_err(Error::io("remove", target))?;
     mount::bind(&fd_path(&found), target)?;
     Ok(target.to_owned())
+}
+
+/// A path of a volume without links; `None` if it ends outside.
+fn resolve_on_node(volume: &Path, path: &Path) -> Option<PathBuf> {
+    let (path, volume) = (volume.join(path).canonicalize().ok()?, volume.canonicalize().ok()?);
+    Some(Path::new(".").join(path.strip_prefix(volume).ok()?))
 }
 
 /// Opens a path inside a volume with `O_PATH`.
@@ -105,7 +116,8 @@ mod tests {
         let (volume, target) = (dir.path().join("volume"), dir.path().join("target"));
         fs::create_dir_all(volume.join("dir")).unwrap();
         fs::write(volume.join("dir/db"), "rows").unwrap();
-        for sub in ["dir/db", "dir/db", "dir", "dir", "dir/db"] {
+        symlink(volume.join("dir"), volume.join("absolute")).unwrap();
+        for sub in ["dir/db", "dir/db", "dir", "dir", "absolute/db"] {
             prepare(&volume, sub, &target).unwrap();
             assert_eq!(fs::read_to_string(volume.join("dir/db")).unwrap(), "rows");
             assert_eq!(mount::mount_points(&target).unwrap().len(), 1);

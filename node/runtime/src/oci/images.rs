@@ -38,7 +38,7 @@ impl Images for Oci {
     async fn remove_image(&self, reference: &str) -> Result<()> {
         let _no_creation = self.0.image_removal.write().await;
         if let Some(image) = self.0.images.deleted_with(reference)
-            && self.0.containers.lock().values().any(|one| image.is(&one.container.image_id))
+            && self.0.containers.lock().values().any(|one| one.container.uses(&image))
         {
             return Err(Error::Invalid(format!("image {reference:?} is in use by a container")));
         }

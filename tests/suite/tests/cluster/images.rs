@@ -322,3 +322,69 @@ async fn pull_uses_the_proxy_of_the_environment_and_the_credentials_of_the_node(
     }
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn image_volumes_are_pulled_with_secrets_mounted_read_only_and_kept() -> Result<()> {
+    require!(Containers, KUBECTL, REGISTRY);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("image-volume").await?;
+    let token_for = Some(("me".to_owned(), "secret".to_owned()));
+    let (_registry, proxy) =
+        registry(&cluster, "volume", Rules { token_for, ..no_rules() }).await?;
+    let image = format!("{}/team/app:1", proxy.address);
+    let spec = |policy: &str, sub_path: &str, secret: &str| {
+        let mounts = json!([{"name": "v", "mountPath": "/all"},
+            {"name": "v", "mountPath": "/part", "subPath": sub_path}]);
+        json!({"nodeName": "node-1", "imagePullSecrets": [{"name": secret}],
+            "containers": [{"command": ["sh", "-c", SLEEP], "volumeMounts": mounts}],
+            "volumes": [{"name": "v", "image": {"reference": image, "pullPolicy": policy}}]})
+    };
+    ns.pod("user", spec("Always", "bin", "login")).await?;
+    ns.until_waiting("user", "c", "ImagePullBackOff").await;
+    let server = format!("--docker-server={}", proxy.address);
+    let login = [server.as_str(), "--docker-username=me", "--docker-password=secret"];
+    let create = ["create", "secret", "docker-registry", "login"];
+    ns.kubectl.stdout(&[&create[..], &login].concat()).await?;
+    ns.until_ready("user").await;
+    let found =
+        ns.exec("user", "cmp /all/bin/busybox /part/busybox && ! touch /all/x 2>&1").await?;
+    assert!(found.contains("Read-only"), "{found}");
+    let root = format!("--root-dir={}", cluster.dir().join("node-1/data").display());
+    let error = cluster.trireme(&["image", "remove", &image, &root]).await.err();
+    assert!(format!("{error:?}").contains("in use"), "{error:?}");
+    ns.pod("stranger", spec("Never", "bin", "none")).await?;
+    ns.pod("typo", spec("IfNotPresent", "nib", "login")).await?;
+    ns.until_waiting("stranger", "c", "ErrImageNeverPull").await;
+    ns.until_event("typo", "Failed", "failed to ensure image subpath \"nib\"").await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aci_runs_with_its_user_variables_and_writable_mount_points() -> Result<()> {
+    require!(Containers, KUBECTL, Program("actool"));
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("aci").await?;
+    let layout = cluster.dir().join("aci");
+    std::fs::create_dir_all(layout.join("rootfs/data/old"))?;
+    tar::Archive::new(&demo_layer(&cluster)?[..]).unpack(layout.join("rootfs"))?;
+    std::os::unix::fs::chown(layout.join("rootfs/data"), Some(7), None)?;
+    let script = "touch /data/new && echo $(id -u):$(id -g) $WORD $(ls /data)";
+    let manifest = json!({"acKind": "ImageManifest", "acVersion": "0.8.11",
+        "name": "trireme.local/aci", "labels": [{"name": "version", "value": "1"}],
+        "app": {"exec": ["/bin/sh", "-c", script], "user": "7", "group": "8",
+            "environment": [{"name": "WORD", "value": "rkt"}],
+            "mountPoints": [{"name": "data", "path": "/data"}]}});
+    std::fs::write(layout.join("manifest"), manifest.to_string())?;
+    let file = cluster.dir().join("app.aci").display().to_string();
+    let mut build = tokio::process::Command::new("actool");
+    assert!(build.arg("build").arg(&layout).arg(&file).status().await?.success());
+    let root = format!("--root-dir={}", cluster.dir().join("node-1/data").display());
+    cluster.trireme(&["image", "import", &file, &root]).await?;
+    let mut spec = pod("node-1", "trireme.local/aci:1", "Never");
+    spec["restartPolicy"] = "Never".into();
+    spec["containers"][0]["securityContext"] = json!({"readOnlyRootFilesystem": true});
+    ns.pod("app", spec).await?;
+    ns.until_finished("app").await;
+    assert_eq!(ns.logs("app", &[]).await?, "7:8 rkt new old\n");
+    cluster.release().await
+}

@@ -319,3 +319,38 @@ async fn a_node_writes_only_the_size_of_its_own_claims() -> Result<()> {
     }
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduler_controller_and_node_hand_an_in_tree_volume_to_its_csi_driver() -> Result<()> {
+    require!(Containers, KUBECTL);
+    const DRIVER: &str = "cinder.csi.openstack.org";
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("in-tree").await?;
+    let (size, modes) = (json!({"storage": "1Gi"}), ["ReadWriteOnce"]);
+    let driver =
+        json!({"metadata": {"name": DRIVER}, "spec": {"preventPodSchedulingIfMissing": true}});
+    let volume = json!({"metadata": {"name": "in-tree"}, "spec": {"cinder": {"volumeID": "1"},
+        "capacity": size, "accessModes": modes, "storageClassName": "in-tree"}});
+    for (path, body) in
+        [("/apis/storage.k8s.io/v1/csidrivers", driver), ("/api/v1/persistentvolumes", volume)]
+    {
+        ns.client.request(Method::POST, path, Some(&body)).await?;
+    }
+    let claim = json!({"metadata": {"name": "data"}, "spec": {"accessModes": modes,
+        "storageClassName": "in-tree", "resources": {"requests": size}}});
+    ns.post("v1/persistentvolumeclaims", claim).await?;
+    let spec = json!({"containers": [{"volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]});
+    ns.pod("db", spec).await?;
+    ns.until_event("db", "FailedScheduling", &format!("{DRIVER} CSI driver is not installed"))
+        .await;
+    ns.kubectl.stdout(&["delete", "csidriver", DRIVER]).await?;
+    ns.until_event("db", "FailedMount", &format!("driver name {DRIVER} not found")).await;
+    until("the driver is asked to attach the volume", || async {
+        let all = ns.client.text("/apis/storage.k8s.io/v1/volumeattachments").await;
+        all.is_ok_and(|all| all.contains(DRIVER))
+    })
+    .await;
+    ns.kubectl.stdout(&["delete", "pod/db", "pvc/data", "pv/in-tree"]).await?;
+    cluster.release().await
+}

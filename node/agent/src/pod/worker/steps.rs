@@ -109,6 +109,9 @@ impl Worker {
     async fn start_container(&mut self, kind: ContainerKind, name: &str, attempt: u32) {
         let (ctx, handle, pod) = (self.ctx.clone(), self.handle.clone(), self.pod.clone());
         let Some((_, container)) = spec::container(&pod, name) else { return };
+        if kind == ContainerKind::Ephemeral && !self.prepare_late_volumes(&container).await {
+            return;
+        }
         let request =
             ImageRequest { ctx: &ctx, handle: &handle, pod: &pod, kind, container: &container };
         let image = match request.resolve(&mut self.state, &mut self.pulls).await {
@@ -135,7 +138,8 @@ impl Worker {
             kind,
             container: &container,
             attempt,
-            image: &image,
+            image: &image.root,
+            volume_images: &image.volumes,
             lease,
         };
         match start.run().await {
@@ -271,6 +275,7 @@ impl Worker {
         }
         (resize.pending, resize.failure) = (None, None);
         self.pod = self.desired.clone();
+        self.are_volumes_stale |= volume::uses_downward_api(&self.pod);
         let note = format!("Pod resize started: {}", resize::event_summary(&self.pod, None));
         events.pod(&self.pod, Type::Normal, "ResizeStarted", &note);
     }
@@ -295,6 +300,19 @@ impl Worker {
         (resize.actuated_pod, resize.failure) = (None, None);
         let note = format!("Pod resize completed: {}", resize::event_summary(pod, None));
         ctx.events.pod(pod, Type::Normal, "ResizeCompleted", &note);
+    }
+
+    /// Prepares the volumes that an ephemeral container is the first to use. Returns whether it can
+    /// start.
+    async fn prepare_late_volumes(&mut self, container: &Container) -> bool {
+        self.are_volumes_stale |= self.volumes.missing_for(container).is_some();
+        Box::pin(self.refresh_volumes()).await;
+        let missing = self.volumes.missing_for(container).filter(|_| self.ctx.config.create_files);
+        let (Some(volume), name) = (missing, &container.name) else { return true };
+        let message = format!("cannot find volume {volume:?} to mount into container {name:?}");
+        let retry_at = Instant::now() + self.state.increase_backoff(name, Instant::now());
+        self.state.start_failed(name, FailureReason::CreateContainerConfigError, message, retry_at);
+        false
     }
 
     /// Writes volumes again whose files may be out of date.

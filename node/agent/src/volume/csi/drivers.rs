@@ -7,12 +7,14 @@ use crate::config::Config;
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
 use crate::pod::manager::PodManager;
-use crate::volume::mount;
+use crate::volume::kubelet_dir;
 use client::Patch;
 use csi::registration::{Change, Directory, Plugin, SCAN_INTERVAL};
 use csi::{Driver, NodeInfo};
 use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
+use k8s_openapi::api::storage::v1::{
+    CSIDriver, CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use parking_lot::{Mutex, RwLock};
 use serde_json::json;
@@ -21,11 +23,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Annotation of nodes with their ids in all drivers.
 const NODE_ID: &str = "csi.volume.kubernetes.io/nodeid";
 /// Timeout of a driver's answers during registration. Other drivers wait meanwhile.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a CSIDriver without `nodeAllocatableUpdatePeriodSeconds` is read again.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(300);
 /// Attempts to write the CSINode while others write it.
 const MAX_ATTEMPTS: usize = 5;
 
@@ -70,6 +75,7 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
         }
     };
     let mut directory = Directory::new(registry);
+    let mut limits = LimitUpdates::default();
     loop {
         for change in directory.scan().await {
             match change {
@@ -90,20 +96,51 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
                 }
             }
         }
+        limits.run_due(ctx).await;
         tokio::time::sleep(SCAN_INTERVAL).await;
     }
+}
+
+/// Next updates of the number of volumes that drivers can attach, by driver.
+#[derive(Default)]
+struct LimitUpdates(HashMap<String, (Instant, stdx::FailureLog)>);
+
+impl LimitUpdates {
+    async fn run_due(&mut self, ctx: &Ctx) {
+        let drivers = ctx.csi.connected.read().clone();
+        self.0.retain(|name, _| drivers.contains_key(name));
+        for (name, driver) in drivers {
+            let (due, failures) = self.0.entry(name.clone()).or_insert_with(|| {
+                let operation = format!("update of the volume limit of CSI driver {name}");
+                (Instant::now(), stdx::FailureLog::new(operation))
+            });
+            if *due > Instant::now() {
+                continue;
+            }
+            let update =
+                tokio::time::timeout(REGISTRATION_TIMEOUT, update_limit(ctx, &name, driver));
+            let period = update.await.unwrap_or_else(|_| Err(Error::Pod("timed out".into())));
+            failures.record(&period);
+            *due = Instant::now() + period.unwrap_or(REGISTRATION_TIMEOUT);
+        }
+    }
+}
+
+/// Asks a driver for its limit again, if it wants that. Returns the time until the next update.
+async fn update_limit(ctx: &Ctx, name: &str, driver: Driver) -> Result<Duration> {
+    let settings = ctx.client.find::<CSIDriver>("", name).await?;
+    let period = settings.and_then(|one| one.spec.node_allocatable_update_period_seconds);
+    let Some(period) = period else { return Ok(SETTINGS_INTERVAL) };
+    let info = driver.node_info().await.map_err(|error| Error::Pod(error.to_string()))?;
+    write(ctx, name, Some(&info)).await?;
+    Ok(crate::timestamps::seconds(period.min(i32::MAX.into())))
 }
 
 /// Creates the directories in which drivers register and mount; returns the first one.
 fn create_directories(config: &Config) -> Result<PathBuf> {
     let registry = config.kubelet_dir.join("plugins_registry");
     fs::create_dir_all(&registry).map_err(Error::io("create", &registry))?;
-    // Volumes are published and staged below these.
-    for dir in ["pods", "plugins/kubernetes.io"].map(|dir| config.kubelet_dir.join(dir)) {
-        stdx::file::create_private_dir(&dir).map_err(Error::io("create", &dir))?;
-    }
-    // Drivers mount in containers, whose mounts the node must see.
-    mount::share(&config.kubelet_dir)?;
+    kubelet_dir::create(&config.kubelet_dir)?;
     Ok(registry)
 }
 
@@ -180,6 +217,7 @@ async fn write_csi_node(
             count: Some(i32::try_from(count).unwrap_or(i32::MAX)),
         }),
     }));
+    object.spec.drivers.sort_by(|one, other| one.name.cmp(&other.name));
     if is_new {
         ctx.client.create(&object).await?;
     } else if object.spec.drivers != before {

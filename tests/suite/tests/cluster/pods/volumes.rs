@@ -142,3 +142,55 @@ async fn a_volume_without_its_source_does_not_stop_updates_of_others() -> Result
     .await;
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nested_mounts_and_the_mode_of_an_empty_dir_outlast_an_update() -> Result<()> {
+    require!(Containers, KUBECTL);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("nested").await?;
+    create_sources(&ns).await?;
+    let mounts = json!({"volumeMounts": [
+        {"name": "map", "mountPath": "conf"}, {"name": "secret", "mountPath": "/conf/tls/"},
+        {"name": "secret", "mountPath": "/conf/d/word", "subPath": "word"},
+        {"name": "scratch", "mountPath": "/conf/tls/tmp"}]});
+    let spec = json!({"nodeName": "node-1", "containers": [with(shell(SLEEP), mounts)], "volumes": [
+        {"name": "scratch", "emptyDir": {}}, {"name": "secret", "secret": {"secretName": "secret"}},
+        {"name": "map", "configMap": {"name": "map", "items": [{"key": "a", "path": "./d/a"}]}}]});
+    ns.pod("show", spec).await?;
+    let pod = ns.until_ready("show").await;
+    ns.exec("show", "cd /conf/tls/tmp && chmod 700 . && touch row").await?;
+    ns.kubectl.stdout(&["patch", "configmap", "map", "-p", r#"{"data":{"a":"new"}}"#]).await?;
+    until("the volume shows the change", || async {
+        ns.exec("show", "cat /conf/d/a").await.is_ok_and(|found| found == "new")
+    })
+    .await;
+    let found = ns.exec("show", "cd /conf; cat tls/word d/word; stat -c %a tls/tmp").await?;
+    assert_eq!(found, "hushhush700\n");
+    let uid = pod["metadata"]["uid"].as_str().context("a uid")?;
+    let for_backups = cluster.dir().join("node-1/kubelet/pods").join(uid);
+    assert!(for_backups.join("volumes/kubernetes.io~empty-dir/scratch/row").exists());
+    ns.delete("v1/pods", "show").await?;
+    until("the kubelet's directory of the Pod is gone", || async { !for_backups.exists() }).await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_is_needed_only_once_a_container_mounts_it() -> Result<()> {
+    require!(Containers, KUBECTL);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("unused").await?;
+    let volume = json!({"name": "map", "configMap": {"name": "map"}});
+    ns.pod("app", json!({"containers": [shell(SLEEP)], "volumes": [volume]})).await?;
+    ns.until_ready("app").await;
+    let debug = json!({"name": "debug", "volumeMounts": [{"name": "map", "mountPath": "/map"}]});
+    let patch = json!({"spec": {"ephemeralContainers": [with(shell("cat /map/a"), debug)]}});
+    let (patch, subresource) = (patch.to_string(), "--subresource=ephemeralcontainers");
+    ns.kubectl.stdout(&["patch", "pod", "app", subresource, "-p", &patch]).await?;
+    ns.until_event("app", "FailedMount", "configmap \"map\" not found").await;
+    create_sources(&ns).await?;
+    until("the ephemeral container has read the volume", || async {
+        ns.logs("app", &["-c", "debug"]).await.is_ok_and(|found| found.trim() == "one")
+    })
+    .await;
+    cluster.release().await
+}
