@@ -11,8 +11,8 @@ use stdx::telemetry::Format;
 use crate::process_setup::ProcessFlags;
 use crate::{
     apiserver, certs, completion, config_file, controllers, dev, dns, doctor, env, host, image,
-    kubeconfig, machine, node, proxy, scheduler, server, snapshot, status, store, terminal, token,
-    version,
+    kubeconfig, machine, metrics, node, proxy, scheduler, server, snapshot, status, store,
+    terminal, token, version,
 };
 
 /// Default filter for noisy targets: openraft warns of every late heartbeat and every failed connection to a member,
@@ -130,6 +130,7 @@ pub(crate) enum Command {
     Scheduler(scheduler::Args),
     Proxy(proxy::Args),
     Dns(dns::Args),
+    Metrics(metrics::Args),
     Completion(completion::Args),
     #[command(hide = true)]
     Man(completion::ManArgs),
@@ -148,6 +149,7 @@ impl Command {
                 | Self::Scheduler(_)
                 | Self::Proxy(_)
                 | Self::Dns(_)
+                | Self::Metrics(_)
         )
     }
 
@@ -178,6 +180,7 @@ impl Command {
             Self::Scheduler(args) => Box::pin(scheduler::run(args)).await,
             Self::Proxy(args) => proxy::run(args).await,
             Self::Dns(args) => dns::run(args).await,
+            Self::Metrics(args) => metrics::run(args).await,
             Self::Completion(args) => completion::run(&args, Cli::command()),
             Self::Man(args) => completion::write_manual(&args, Cli::command()),
         }

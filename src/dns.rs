@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use stdx::Shutdown;
 
 /// Directory of a Pod's ServiceAccount credentials.
-const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+pub(crate) const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Run the cluster DNS server: resolves names of Services and Pods, forwards others to upstream resolvers.
 #[derive(Debug, clap::Args)]
@@ -22,25 +22,30 @@ pub(crate) struct Args {
     kubeconfig: Option<PathBuf>,
 }
 
-/// Runs until SIGINT or SIGTERM.
-pub(crate) async fn run(args: Args) -> Result<()> {
+/// A shutdown that SIGINT and SIGTERM trigger.
+pub(crate) fn until_signal() -> Shutdown {
     let shutdown = Shutdown::new();
     let signalled = shutdown.clone();
     stdx::task::spawn("signals", async move {
         crate::dev::interrupted().await;
         signalled.trigger();
     });
+    shutdown
+}
+
+/// Runs until SIGINT or SIGTERM.
+pub(crate) async fn run(args: Args) -> Result<()> {
     let kubeconfig = args.kubeconfig;
     let client = Box::new(move || match &kubeconfig {
         Some(file) => Client::from_kubeconfig(file),
         None => in_cluster(),
     });
     let config = dns::Config { corefile: args.conf, port: args.port, client };
-    dns::run(config, shutdown).await.context("DNS server stopped")
+    dns::run(config, until_signal()).await.context("DNS server stopped")
 }
 
 /// Client with the Pod's ServiceAccount.
-fn in_cluster() -> Result<Client, client::Error> {
+pub(crate) fn in_cluster() -> Result<Client, client::Error> {
     let variable = |name: &str| {
         let missing = || format!("{name} is not set: outside a Pod, set --kubeconfig");
         std::env::var(name).map_err(|_| client::Error::Config(missing()))

@@ -16,6 +16,7 @@ mod host;
 mod image;
 mod kubeconfig;
 mod machine;
+mod metrics;
 mod node;
 mod process_setup;
 mod proxy;

@@ -103,7 +103,7 @@ pub struct Driver {
 }
 
 /// Opens a channel to a Unix socket.
-pub(crate) async fn connect(socket: &Path) -> Result<Channel, Error> {
+pub async fn connect(socket: &Path) -> Result<Channel, Error> {
     let path = socket.to_owned();
     let connector = tower::service_fn(move |_: Uri| {
         let path = path.clone();

@@ -9,7 +9,7 @@
 mod driver;
 pub mod registration;
 
-pub use driver::{Access, Driver, Error, Failure, NodeInfo, Volume};
+pub use driver::{Access, Driver, Error, Failure, NodeInfo, Volume, connect};
 
 /// Messages and clients, generated from `protos/`.
 #[allow(clippy::all, clippy::pedantic, clippy::excessive_nesting, reason = "generated")]
