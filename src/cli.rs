@@ -134,6 +134,8 @@ pub(crate) enum Command {
     Completion(completion::Args),
     #[command(hide = true)]
     Man(completion::ManArgs),
+    #[command(hide = true)]
+    Engine(dev::engines::Args),
 }
 
 impl Command {
@@ -182,6 +184,7 @@ impl Command {
             Self::Dns(args) => dns::run(args).await,
             Self::Metrics(args) => metrics::run(args).await,
             Self::Completion(args) => completion::run(&args, Cli::command()),
+            Self::Engine(args) => dev::engines::run(&args),
             Self::Man(args) => completion::write_manual(&args, Cli::command()),
         }
     }

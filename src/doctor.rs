@@ -7,10 +7,12 @@ use serde::Serialize;
 use std::time::Duration;
 
 use self::checks::CHECKS;
+use crate::dev::requirements;
 use crate::machine::{
     files,
     health::{self, Problem},
 };
+use crate::node::container_runtime::RuntimeFlags;
 use crate::terminal::{self, Output};
 use crate::{status, target_cluster};
 
@@ -23,6 +25,9 @@ pub(crate) struct Args {
     /// Check the requirements of a master that runs no Pods.
     #[arg(long, conflicts_with = "node_only")]
     no_node: bool,
+    // On a node, the default is the runtime that it uses.
+    #[command(flatten)]
+    runtime: RuntimeFlags,
     /// Output format: text or json.
     #[arg(long, short, default_value = "text")]
     output: Output,
@@ -83,6 +88,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         node: !args.no_node && may_have("node.yaml"),
     };
     let mut rows = examine(purpose).await;
+    let recorded = || RuntimeFlags::recorded(files::NODE_DIR.as_ref()).unwrap_or_default();
+    let runtime = if args.runtime == RuntimeFlags::default() { recorded() } else { args.runtime };
+    rows.extend(examine_runtime(purpose, &runtime).await);
     rows.extend(examine_services().await);
     match args.output {
         Output::Json => terminal::line(serde_json::to_string_pretty(&rows)?),
@@ -96,8 +104,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 }
 
 /// Runs the checks before a machine is set up: prints problems, fails on errors.
-pub(crate) async fn preflight(purpose: Purpose) -> Result<()> {
-    let rows = examine(purpose).await;
+pub(crate) async fn preflight(purpose: Purpose, runtime: &RuntimeFlags) -> Result<()> {
+    runtime.check()?;
+    let mut rows = examine(purpose).await;
+    rows.extend(examine_runtime(purpose, runtime).await);
     let found = rows.iter().filter(|row| !matches!(row.finding, Finding::Good { .. }));
     found.for_each(|row| terminal::note(text(row)));
     if rows.iter().any(|row| matches!(row.finding, Finding::Error { .. })) {
@@ -114,6 +124,35 @@ async fn examine(purpose: Purpose) -> Vec<Row> {
         rows.push(Row { name: check.name, finding: (check.examine)(purpose).await });
     }
     rows
+}
+
+/// The row of a node's container runtime.
+async fn examine_runtime(purpose: Purpose, flags: &RuntimeFlags) -> Option<Row> {
+    if !purpose.node || flags.runtime == "simulated" {
+        return None;
+    }
+    let examined = async {
+        flags.check()?;
+        if !flags.has_engine() {
+            return requirements::check_program(&flags.runtime)
+                .map(|()| "runc is installed".to_owned());
+        }
+        let dir = tempfile::tempdir()?;
+        let config = runtime::Config {
+            state_dir: dir.path().into(),
+            ..runtime::Config::new("doctor", dir.path())
+        };
+        let version = flags.open(config)?.version().await?;
+        Ok(format!("{} {} responds", version.name, version.version))
+    };
+    let remedy = match flags.has_engine() {
+        true => "start the engine, or name its socket with --container-runtime-endpoint",
+        false => "install it, or select an engine with --runtime",
+    };
+    let finding = examined
+        .await
+        .map_or_else(|error| Finding::error(format!("{error:#}"), remedy), Finding::good);
+    Some(Row { name: "runtime", finding })
 }
 
 /// A row for each service that is set up, and on a master one for the cluster.

@@ -1,12 +1,13 @@
 //! `trireme image`: container images of a node, or of all nodes of a dev cluster.
 
 use anyhow::{Context, Result, bail};
-use runtime::Pull;
 use runtime::image::{Store, reference};
+use runtime::{Image, Pull};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::node::container_runtime::RuntimeFlags;
 use crate::{dev, machine::files, terminal};
 
 /// Pull, import, list, remove and export container images of a node.
@@ -132,12 +133,18 @@ impl NodeArgs {
     }
 }
 
-/// Image store of a node.
+/// A node with its images.
 struct Node {
     name: String,
     root: PathBuf,
     config: runtime::Config,
-    store: Arc<Store>,
+    images: Images,
+}
+
+/// The place of a node's images.
+enum Images {
+    Store(Arc<Store>),
+    Engine(Arc<dyn runtime::Runtime>),
 }
 
 /// Runs the action.
@@ -154,7 +161,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                 bail!("{} is neither a file nor a directory", archive.display());
             }
             for node in nodes {
-                let images = node.store.import_named(&archive, base_name.as_deref());
+                let images = node.import(&archive, base_name.as_deref()).await;
                 let images = images
                     .with_context(|| format!("importing {} on {}", archive.display(), node.name))?;
                 for image in images {
@@ -169,7 +176,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
         Action::List { selection } => {
             for node in selection.nodes()? {
-                for image in node.store.list() {
+                for image in node.list().await? {
                     let names = if image.tags.is_empty() { &image.digests } else { &image.tags };
                     let names = names.join(",");
                     terminal::line(format!("{}\t{names}\t{}\t{}", node.name, image.id, image.size));
@@ -178,15 +185,17 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
         Action::Remove { image, selection } => {
             for node in selection.nodes()? {
-                remove(&node, &image)?;
+                remove(&node, &image).await?;
             }
         }
         Action::Export { images, output, selection } => {
             let nodes = selection.nodes()?;
-            let has = |node: &&Node| images.iter().all(|name| node.store.resolve(name).is_some());
-            let node =
-                nodes.iter().find(has).or(nodes.first()).context("the cluster has no nodes")?;
-            node.store.export(&images, &output)?;
+            let stores =
+                nodes.iter().map(|node| node.store("export")).collect::<Result<Vec<_>>>()?;
+            let has = |store: &&&Store| images.iter().all(|name| store.resolve(name).is_some());
+            let store =
+                stores.iter().find(has).or(stores.first()).context("the cluster has no nodes")?;
+            store.export(&images, &output)?;
             terminal::line(output.display());
         }
         Action::Demo { output, busybox } => {
@@ -228,7 +237,7 @@ async fn pull(node: &Node, requested: &str, authfile: Option<&Path>) -> Result<(
             mirrors: mirrors.clone(),
             ..Pull::default()
         };
-        match node.store.pull(pull).await {
+        match node.pull(pull).await {
             Ok(image) => {
                 let speed = speed(image.size, start.elapsed());
                 // Prefer the name that was requested.
@@ -258,11 +267,17 @@ fn speed(bytes: u64, time: Duration) -> String {
 }
 
 /// Removes an image unless a container uses it.
-fn remove(node: &Node, name: &str) -> Result<()> {
-    let Some(found) = node.store.resolve(name) else {
-        bail!("image {name:?} not found on {}", node.name)
+async fn remove(node: &Node, name: &str) -> Result<()> {
+    let missing = || format!("image {name:?} not found on {}", node.name);
+    let store = match &node.images {
+        Images::Store(store) => store,
+        Images::Engine(engine) => {
+            engine.resolve_image(name).await?.with_context(missing)?;
+            return engine.remove_image(name).await.with_context(|| node.name.clone());
+        }
     };
-    let last = node.store.deleted_with(name).is_some();
+    let found = store.resolve(name).with_context(missing)?;
+    let last = store.deleted_with(name).is_some();
     let users = runtime::containers_of_image(&node.config, &found.image);
     if let Some(user) = users.first().filter(|_| last) {
         let (container, pod) =
@@ -270,7 +285,7 @@ fn remove(node: &Node, name: &str) -> Result<()> {
         let pod = pod.map(|pod| format!(" of Pod {pod}")).unwrap_or_default();
         bail!("image {name:?} is in use on {}: by container {container}{pod}", node.name);
     }
-    node.store.remove(name)?;
+    store.remove(name)?;
     Ok(())
 }
 
@@ -302,7 +317,42 @@ impl NodeSelection {
 impl Node {
     fn open(name: &str, root: PathBuf) -> Result<Self> {
         let config = runtime::Config::new(name, &root);
-        let store = Arc::new(Store::open(&config.images())?);
-        Ok(Self { name: name.to_owned(), root, config, store })
+        let images = match RuntimeFlags::recorded(&root)? {
+            flags if flags.has_engine() => Images::Engine(flags.open(config.clone())?),
+            _ => Images::Store(Arc::new(Store::open(&config.images())?)),
+        };
+        Ok(Self { name: name.to_owned(), root, config, images })
+    }
+
+    /// The node's own store, which `feature` needs.
+    fn store(&self, feature: &str) -> Result<&Store> {
+        match &self.images {
+            Images::Store(store) => Ok(store),
+            Images::Engine(_) => bail!(
+                "{feature} is not supported on {}, whose images are in an engine: use `docker` or `ctr -n k8s.io images`",
+                self.name
+            ),
+        }
+    }
+
+    async fn import(&self, archive: &Path, base_name: Option<&str>) -> Result<Vec<Image>> {
+        Ok(match (&self.images, base_name) {
+            (Images::Engine(engine), None) => engine.import_image(archive).await?,
+            _ => self.store("--base-name")?.import_named(archive, base_name)?,
+        })
+    }
+
+    async fn list(&self) -> runtime::Result<Vec<Image>> {
+        match &self.images {
+            Images::Store(store) => Ok(store.list()),
+            Images::Engine(engine) => engine.list_images().await,
+        }
+    }
+
+    async fn pull(&self, pull: Pull) -> runtime::Result<Image> {
+        match &self.images {
+            Images::Store(store) => store.pull(pull).await,
+            Images::Engine(engine) => engine.pull(pull).await,
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! of a dev cluster in one process.
 
 pub(crate) mod certificates;
+pub(crate) mod container_runtime;
 pub(crate) mod registration;
 mod shutdown;
 
@@ -67,9 +68,8 @@ pub(crate) struct Args {
     /// Directory of the agent's serving certificate: kubelet.crt, kubelet.key and ca.crt.
     #[arg(long, default_value = "/var/lib/trireme/pki", value_name = "DIR")]
     cert_dir: PathBuf,
-    /// Container runtime: oci, or simulated for Pods without containers.
-    #[arg(long, default_value = "oci", value_name = "NAME")]
-    container_runtime: String,
+    #[command(flatten)]
+    container_runtime: container_runtime::RuntimeFlags,
     /// IP addresses of the cluster DNS [default: the tenth address of --service-cluster-ip-range].
     #[arg(long, value_delimiter = ',')]
     cluster_dns: Vec<IpAddr>,
@@ -181,6 +181,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                     .into(),
             };
             close_to_other_users(&args.root_dir)?;
+            let runtime = runtime_config(&name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
+            args.container_runtime.record(&args.root_dir, runtime).await?;
             let settings = certificate_settings(&args, &name);
             let certificates = Certificates::new(settings.clone());
             tokio::select! {
@@ -194,7 +196,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             let client = Client::from_kubeconfig(kubeconfig)
                 .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
             let informers = Informers::new(client, shutdown.clone());
-            let real = args.container_runtime != "simulated";
+            let real = args.container_runtime.runtime != "simulated";
             let peers = real.then(|| informers.clone());
             let ports = proxy::HostPorts::default();
             let host_ports: Option<Arc<dyn agent::HostPorts>> = match real {
@@ -260,8 +262,8 @@ fn agent(
     let client = Client::from_kubeconfig(&args.kubeconfig)
         .with_context(|| format!("kubeconfig {}", args.kubeconfig.display()))?;
     let runtime = runtime_config(name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
-    let runtime = runtime::open(&args.container_runtime, runtime)?;
-    let simulated = args.container_runtime == "simulated";
+    let runtime = args.container_runtime.open(runtime)?;
+    let simulated = args.container_runtime.runtime == "simulated";
     let mut config = agent::Config::new(name, args.address().into(), &args.root_dir);
     config.kubelet_dir.clone_from(&args.kubelet_dir);
     config.netns_dir = args.run_dir.join(name).join("netns");

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::hosts::Hosts;
 use super::layout::{Cluster, Dir};
-use super::processes;
+use super::{engines, processes};
 use crate::node;
 
 /// Removes containers, mounts, cgroups, namespaces and processes of this cluster. Data is kept.
@@ -17,7 +17,7 @@ pub(super) async fn clean(
 ) -> Result<()> {
     processes::kill_stale(dir)?;
     let Some(cluster) = cluster else { return Ok(()) };
-    if cluster.runtime == "oci" {
+    if !cluster.simulated() {
         for host in cluster.nodes() {
             let config = node::runtime_config(
                 &host.name,
@@ -25,6 +25,13 @@ pub(super) async fn clean(
                 &dir.run_dir(),
                 &format!("{}/{}", dir.cgroup(), host.name),
             );
+            if let Some(engine) = engines::of(dir, cluster, host) {
+                engine
+                    .remove()
+                    .await
+                    .with_context(|| format!("cleaning up the engine of {}", host.name))?;
+            }
+            // Also kills the containers of an engine, by their cgroup.
             let cleaned = runtime::oci::cleanup(config).await;
             cleaned.with_context(|| format!("cleaning up the containers of {}", host.name))?;
             // Other mounts in the host's directory are disks of the user.

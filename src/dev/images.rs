@@ -5,6 +5,7 @@ use anyhow::{Context, Result, bail};
 use runtime::image::Store;
 use std::path::{Path, PathBuf};
 
+use super::engines;
 use super::layout::{Cluster, Dir};
 use crate::node;
 
@@ -13,7 +14,7 @@ const BUSYBOX_PATHS: [&str; 2] = ["/bin/busybox", "/usr/bin/busybox"];
 
 /// Builds the demo image and imports it on every node.
 pub(super) async fn import_demo(dir: &Dir, cluster: &Cluster) -> Result<()> {
-    if cluster.runtime != "oci" {
+    if cluster.simulated() {
         return Ok(());
     }
     let Some(busybox) = BUSYBOX_PATHS.iter().map(Path::new).find(|path| path.exists()) else {
@@ -34,7 +35,7 @@ pub(super) async fn import_demo(dir: &Dir, cluster: &Cluster) -> Result<()> {
 
 /// Imports archives on all nodes concurrently.
 pub(super) async fn import(dir: &Dir, cluster: &Cluster, archives: &[PathBuf]) -> Result<()> {
-    if cluster.runtime != "oci" || archives.is_empty() {
+    if cluster.simulated() || archives.is_empty() {
         return Ok(());
     }
     let nodes = cluster.nodes().map(|host| async move {
@@ -44,6 +45,15 @@ pub(super) async fn import(dir: &Dir, cluster: &Cluster, archives: &[PathBuf]) -
             &dir.run_dir(),
             &format!("{}/{}", dir.cgroup(), host.name),
         );
+        if let Some(engine) = engines::of(dir, cluster, host) {
+            let config = runtime::Config { endpoint: Some(engine.socket()), ..config };
+            let images = runtime::open(&engine.driver, config)?;
+            for archive in archives {
+                let imported = images.import_image(archive).await;
+                imported.with_context(|| format!("importing {}", archive.display()))?;
+            }
+            return Ok(());
+        }
         let archives = archives.to_vec();
         // Opens only the image store: an agent may be running.
         tokio::task::spawn_blocking(move || {

@@ -3,6 +3,7 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod control_socket;
+pub(crate) mod engines;
 mod hosts;
 mod images;
 pub(crate) mod layout;
@@ -28,6 +29,7 @@ use self::layout::{Cluster, Dir};
 use self::processes::Processes;
 use self::services::UserFlags;
 use self::startup::Startup;
+use crate::node::container_runtime;
 use crate::terminal::{self, Steps};
 
 /// Maximum number of masters: a larger quorum only slows writes.
@@ -53,7 +55,8 @@ pub(crate) struct Args {
     /// Directory of the cluster's data and logs. Starting again with the same directory resumes the cluster.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Container runtime: oci (runc; needs root) or simulated (no containers) [default: oci as root, else simulated].
+    /// Container runtime: oci (runc), cri (a containerd for each node), docker (a dockerd for each node), which need
+    /// root, or simulated (no containers) [default: oci as root, else simulated].
     #[arg(long, value_name = "NAME")]
     runtime: Option<String>,
     /// Port on 127.0.0.1 that is forwarded to any live API server; 0 selects a free port.
@@ -84,7 +87,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let root = nix::unistd::geteuid().is_root();
     let known = dir.read()?;
     let runtime = choose_runtime(&args, known.as_ref(), root)?;
-    if runtime == "oci" {
+    if runtime != "simulated" {
+        requirements::check_program(&runtime)?;
         requirements::check().await?;
     }
     let _lock = lock(&dir)?;
@@ -111,22 +115,30 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     dir.write(&cluster)?;
     startup::discard_unfinished(&dir, &cluster)?;
     let shutdown = Shutdown::new();
-    if let Err(error) = images::import(&dir, &cluster, &args.import).await {
+    // One listener for the whole run: a signal between two would be lost.
+    let mut interrupted = std::pin::pin!(interrupted());
+    let prepared = Box::pin(prepare_hosts(
+        &dir,
+        &cluster,
+        hosts.as_deref(),
+        &processes,
+        &args.import,
+        &mut steps,
+    ));
+    if let Err(error) = unless_interrupted(&mut interrupted, prepared).await {
+        processes.end_all().await;
         cleanup::clean(&dir, Some(&cluster), hosts.as_deref()).await?;
-        if fresh {
+        // The error of an engine refers to its log.
+        if fresh && !dir.file("logs").exists() {
             let _ = runtime::mounts::remove_contents(dir.path())
                 .and_then(|()| std::fs::remove_dir(dir.path()));
         }
         return Err(error);
     }
-    let started = Box::pin(start_hosts(&dir, &cluster, hosts.as_deref(), &startup, &mut steps));
-    // One listener for the whole run: a signal between two would be lost.
-    let mut interrupted = std::pin::pin!(interrupted());
-    let outcome = tokio::select! {
-        biased;
-        () = &mut interrupted => interrupted_error(),
-        started = started => started,
-    };
+    let started = Box::pin(async {
+        tokio::try_join!(images::import_demo(&dir, &cluster), startup.run(&mut steps))
+    });
+    let outcome = unless_interrupted(&mut interrupted, started).await.map(|((), api)| api);
     if let Ok(api) = outcome {
         let masters = cluster.masters().map(|host| SocketAddr::new(host.addr(), host.port));
         let masters = masters.collect();
@@ -143,20 +155,21 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     outcome.map(drop)
 }
 
-/// Starts all hosts and waits until they are ready; returns the time until the API was ready.
-async fn start_hosts(
+/// Creates the hosts' network, starts their engines and imports the user's images.
+async fn prepare_hosts(
     dir: &Dir,
     cluster: &Cluster,
     hosts: Option<&Hosts>,
-    startup: &Startup<'_>,
+    processes: &Arc<Processes>,
+    archives: &[PathBuf],
     steps: &mut Steps,
-) -> Result<Duration> {
+) -> Result<()> {
     if let Some(hosts) = hosts.filter(|_| cluster.namespaces) {
         hosts.build(cluster).await?;
         steps.done(format!("{} hosts on 10.199.{}.0/24", cluster.hosts.len(), cluster.subnet));
     }
-    let (demo, api) = tokio::join!(images::import_demo(dir, cluster), startup.run(steps));
-    demo.and(api)
+    engines::start(dir, cluster, processes).await?;
+    images::import(dir, cluster, archives).await
 }
 
 fn announce(dir: &Dir, steps: &Steps, api: Duration) {
@@ -168,8 +181,15 @@ fn announce(dir: &Dir, steps: &Steps, api: Duration) {
     terminal::note("  stop it:  Ctrl-C (keeps the data)");
 }
 
-fn interrupted_error() -> Result<Duration> {
-    bail!("interrupted before the cluster was ready")
+async fn unless_interrupted<T>(
+    interrupted: impl Future<Output = ()>,
+    step: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::select! {
+        biased;
+        () = interrupted => bail!("interrupted before the cluster was ready"),
+        result = step => result,
+    }
 }
 
 /// Checks the number of masters and nodes.
@@ -208,12 +228,10 @@ fn choose_runtime(args: &Args, known: Option<&Cluster>, root: bool) -> Result<St
             "simulated".to_owned()
         }
     };
-    match runtime.as_str() {
-        "simulated" => Ok(runtime),
-        "oci" if root => Ok(runtime),
-        "oci" => bail!("containers need root: run as root, or use --runtime simulated"),
-        other => bail!("unknown runtime {other:?}: use oci or simulated"),
+    if container_runtime::driver(&runtime)? != "simulated" && !root {
+        bail!("containers need root: run as root, or use --runtime simulated");
     }
+    Ok(runtime)
 }
 
 /// Locks the directory for this run.

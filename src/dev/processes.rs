@@ -151,7 +151,8 @@ impl Processes {
     pub(crate) async fn end_all(&self) {
         let (masters, others): (Vec<_>, Vec<_>) =
             self.names().into_iter().partition(|name| name.starts_with("master"));
-        for group in [others, masters] {
+        let (engines, nodes) = others.into_iter().partition(|name| name.ends_with("-engine"));
+        for group in [nodes, engines, masters] {
             let ends = group.iter().map(|name| self.end(name, Signal::SIGTERM));
             for (name, ended) in group.iter().zip(futures::future::join_all(ends).await) {
                 if let Err(error) = ended {

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use std::sync::Arc;
 
+use super::engines;
 use super::layout::{Cluster, Dir, Host, Role};
 use super::processes::{FLEET, Processes};
 use crate::machine::files::{Flags, write_flags};
@@ -81,7 +82,7 @@ impl HostProcess {
             Role::Node if cluster.simulated() => (FLEET, fleet_flags(dir), &user.nodes),
             Role::Node => (&*host.name, node_flags(dir, cluster, host), &user.nodes),
         };
-        let flags = [&own[..], user].concat();
+        let flags = [&own[..], &engines::node_flags(dir, cluster, host), user].concat();
         Self { dir: dir.clone(), name: name.to_owned(), flags, processes: processes.clone() }
     }
 

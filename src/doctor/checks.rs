@@ -194,10 +194,10 @@ fn memory() -> Finding {
 
 async fn containers() -> Finding {
     match requirements::check().await {
-        Ok(()) => Finding::good("runc, network namespaces and nftables work"),
+        Ok(()) => Finding::good("network namespaces and nftables work"),
         Err(error) => Finding::error(
             format!("{:#}", error.root_cause()),
-            "apt-get install runc nftables; in a container or VPS, the host must allow namespaces",
+            "apt-get install nftables; in a container or VPS, the host must allow namespaces",
         ),
     }
 }

@@ -14,6 +14,7 @@ use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
 use super::{address, files, installation, retry};
 use crate::doctor::{self, Purpose};
+use crate::node::container_runtime::RuntimeFlags;
 use crate::terminal::{self, Output, Steps};
 
 /// Time to live of the printed join strings.
@@ -50,6 +51,8 @@ pub(crate) struct MachineFlags {
     pub no_node: bool,
     #[command(flatten)]
     node: NodeFlags,
+    #[command(flatten)]
+    pub runtime: RuntimeFlags,
     /// Output format: text or json.
     #[arg(long, short, default_value = "text")]
     pub output: Output,
@@ -71,7 +74,7 @@ impl MachineFlags {
             tls_san: self.tls_san.clone(),
             dir: files::state(),
             runs_pods: !self.no_node,
-            node_flags: self.node.0.clone(),
+            node_flags: self.node.0.clone().into_iter().chain(self.runtime.config_file()).collect(),
             services: Box::new(System),
         })
     }
@@ -84,7 +87,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "`trireme init` must run as root; for a test cluster without root, use `trireme dev`"
         );
     }
-    doctor::preflight(Purpose { master: true, node: !args.machine.no_node }).await?;
+    doctor::preflight(Purpose { master: true, node: !args.machine.no_node }, &args.machine.runtime)
+        .await?;
     args.machine.machine(None)?;
     installation::prepare().await?;
     let created = tokio::select! {

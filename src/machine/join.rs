@@ -55,7 +55,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         bail!("`trireme join` must run as root");
     }
     let master = string.role == Role::Server;
-    doctor::preflight(Purpose { master, node: !args.machine.no_node }).await?;
+    doctor::preflight(Purpose { master, node: !args.machine.no_node }, &args.machine.runtime)
+        .await?;
     installation::prepare().await?;
     let mut joined = Joined::default();
     let outcome = tokio::select! {

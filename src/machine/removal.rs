@@ -9,6 +9,7 @@ use super::files::{self, CONFIG_DIR, LOG_DIR, NODE_DIR, RUN_DIR};
 use super::service::Service;
 use super::store_files;
 use crate::dev::cleanup;
+use crate::node::container_runtime::RuntimeFlags;
 use crate::{node, terminal};
 
 /// The kubelet's label of a sandbox with its Pod's grace period in seconds.
@@ -59,11 +60,8 @@ pub(super) async fn stop_node() -> Result<()> {
 }
 
 async fn stop_containers() -> Result<()> {
-    let config = runtime_config()?;
-    if !config.data_dir.join("containers").exists() {
-        return Ok(());
-    }
-    let runtime = runtime::open("oci", config)?;
+    let flags = RuntimeFlags::recorded(Path::new(NODE_DIR))?;
+    let Some(runtime) = flags.open_if_used(runtime_config()?)? else { return Ok(()) };
     let (sandboxes, containers) =
         (runtime.list_pod_sandboxes().await?, runtime.list_containers().await?);
     let stops = containers.iter().map(|container| {
@@ -79,11 +77,25 @@ async fn stop_containers() -> Result<()> {
     Ok(futures::future::join_all(stops).await.into_iter().collect::<Result<(), _>>()?)
 }
 
+/// Removes what the node has created in an engine, which keeps running.
+async fn clear_engine(kept: &[PathBuf]) -> Result<()> {
+    let flags = RuntimeFlags::recorded(Path::new(NODE_DIR))?;
+    let config = runtime::Config { endpoint: flags.endpoint, ..runtime_config()? };
+    let keep_images = kept.iter().any(|path| config.images().starts_with(path));
+    match flags.runtime.as_str() {
+        "cri" => runtime::cri::cleanup(config).await?,
+        "docker" => runtime::docker::cleanup(config, keep_images).await?,
+        _ => {}
+    }
+    Ok(())
+}
+
 /// Removes everything except the paths to keep and the file systems that the administrator has mounted.
 pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     stop_node().await?;
     Service::Server.disable().await.context("stopping the Server service")?;
     [Service::Node, Service::Server].into_iter().try_for_each(Service::remove_unit)?;
+    Box::pin(clear_engine(&kept)).await.context("removing the containers from the engine")?;
     runtime::oci::cleanup(runtime_config()?).await.context("removing the containers")?;
     // The kernel names mounts and the files of loop devices without symbolic links.
     if let Ok(pods) = Path::new(NODE_DIR).join("agent").canonicalize() {

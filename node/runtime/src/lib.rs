@@ -15,6 +15,7 @@ pub mod cgroup;
 mod contract;
 pub mod cri;
 pub mod disk_usage;
+pub mod docker;
 pub mod engine;
 pub mod error;
 pub mod image;
@@ -24,6 +25,7 @@ pub mod log;
 pub mod mounts;
 pub mod oci;
 pub mod open_files;
+pub mod private_engine;
 pub mod session;
 pub mod shim;
 mod signal;
@@ -122,6 +124,7 @@ pub struct Driver {
 pub const DRIVERS: &[Driver] = &[
     Driver { name: "oci", about: "containers by runc or another OCI runtime", open: oci::open },
     Driver { name: "cri", about: "containers by containerd or CRI-O", open: cri::open },
+    Driver { name: "docker", about: "containers by Docker Engine", open: docker::open },
     Driver { name: "simulated", about: "pods without containers", open: simulated::open },
 ];
 

@@ -84,6 +84,19 @@ impl Writer {
         self.append(&records)
     }
 
+    /// Appends a line, or a part of one, that an engine has received at `time`.
+    pub fn write_record(
+        &mut self,
+        stream: Stream,
+        time: jiff::Timestamp,
+        text: &[u8],
+    ) -> io::Result<()> {
+        let (tag, text) = text.strip_suffix(b"\n").map_or(('P', text), |line| ('F', line));
+        let mut record = Vec::new();
+        append_record(&mut record, &format!("{time:.9}"), stream, tag, text);
+        self.append(&record)
+    }
+
     /// Writes the incomplete last line at the end of a stream.
     pub fn finish(&mut self, stream: Stream) -> io::Result<()> {
         let rest = std::mem::take(&mut self.pending[stream as usize]);

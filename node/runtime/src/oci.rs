@@ -21,14 +21,16 @@ mod spec;
 mod stats;
 #[cfg(test)]
 mod tests;
-mod users;
+pub(crate) mod users;
 
 pub use cleanup::cleanup;
 pub(crate) use create::CREATE_FAILED_EXIT_CODE;
 pub use handlers::is_kernel_at_least;
 pub(crate) use sandbox::NETWORK_SYSCTLS;
+pub(crate) use sandbox::{raise_loopback, set_network_sysctls};
 pub(crate) use spec::READ_ONLY_PATHS;
 pub(crate) use spec::masked_paths;
+pub(crate) use spec::{capabilities::names as capability_names, command};
 
 use crate::error::Doing;
 use crate::shim::{

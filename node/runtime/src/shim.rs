@@ -107,6 +107,10 @@ pub const SOCKET_FILE: &str = "shim.sock";
 /// Argument instead of a directory: run as pause process, the init process of a pod's process
 /// namespace.
 pub(crate) const PAUSE_ARGUMENT: &str = "--pause";
+/// Like [`PAUSE_ARGUMENT`], followed by the path of a network namespace to enter before becoming [`PAUSE_USER`].
+pub(crate) const PAUSE_IN_ARGUMENT: &str = "--pause-in=";
+/// User of upstream's pause image.
+pub(crate) const PAUSE_USER: u32 = 65535;
 
 /// Runs the subcommand `shim` with the arguments after it. Returns the exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> i32 {
@@ -119,6 +123,13 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> i32 {
         tracing::error!("usage: trireme shim DIRECTORY (started by the node agent only)");
         return 2;
     };
+    if let Some(netns) = dir.to_str().and_then(|text| text.strip_prefix(PAUSE_IN_ARGUMENT)) {
+        let entered = std::fs::File::open(netns).and_then(|netns| {
+            nix::sched::setns(netns, nix::sched::CloneFlags::CLONE_NEWNET)?;
+            Ok(nix::unistd::setuid(PAUSE_USER.into())?)
+        });
+        return entered.map_or(1, |()| pause());
+    }
     if dir == PAUSE_ARGUMENT {
         return pause();
     }

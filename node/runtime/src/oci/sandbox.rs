@@ -260,6 +260,19 @@ fn create_namespaces(dir: &Path, config: &SandboxConfig, holder: Option<&Holder>
     Ok(())
 }
 
+/// Sets the default sysctls and these in a network namespace.
+pub(crate) async fn set_network_sysctls(
+    netns: PathBuf,
+    sysctls: std::collections::BTreeMap<String, String>,
+) -> Result<()> {
+    run_on_thread(move || {
+        enter_netns(&netns)?;
+        NETWORK_SYSCTLS.iter().try_for_each(|(name, value)| set_sysctl(name, value))?;
+        sysctls.iter().try_for_each(|(name, value)| set_sysctl(name, value))
+    })
+    .await
+}
+
 fn set_sysctl(name: &str, value: &str) -> Result<()> {
     // As in sysctl.d(5), the first separator counts, and the other one stands for a dot in a name.
     let separator = name.chars().find(|one| matches!(one, '.' | '/')).unwrap_or('.');
@@ -273,7 +286,7 @@ fn set_sysctl(name: &str, value: &str) -> Result<()> {
 
 /// Brings up the loopback interface of this thread's new network namespace, with one netlink
 /// message and without waiting for a response.
-fn raise_loopback() -> io::Result<()> {
+pub(crate) fn raise_loopback() -> io::Result<()> {
     const NETLINK_ROUTE: isize = 0;
     const RTM_NEWLINK: u16 = 16;
     const NLM_F_REQUEST: u16 = 1;

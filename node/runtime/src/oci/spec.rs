@@ -1,6 +1,6 @@
 //! The OCI spec of a container (`config.json`).
 
-mod capabilities;
+pub(super) mod capabilities;
 mod devices;
 mod mounts;
 mod resources;
@@ -229,7 +229,7 @@ pub(crate) fn masked_paths() -> Vec<PathBuf> {
 }
 
 /// The command line: entrypoint and arguments of the image, or their replacements.
-pub(super) fn command(config: &ContainerConfig, image: &RunConfig) -> Vec<String> {
+pub(crate) fn command(config: &ContainerConfig, image: &RunConfig) -> Vec<String> {
     // `ENTRYPOINT [""]` clears that of the base image.
     let entrypoint = image.entrypoint.clone().filter(|words| *words != [""]).unwrap_or_default();
     let arguments = image.cmd.clone().unwrap_or_default();

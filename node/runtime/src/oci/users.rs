@@ -11,11 +11,11 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Resolved user of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct User {
-    pub(super) uid: u32,
-    pub(super) gid: u32,
+pub(crate) struct User {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
     /// Supplementary groups.
-    pub(super) groups: Vec<u32>,
+    pub(crate) groups: Vec<u32>,
 }
 
 struct Accounts {
@@ -25,7 +25,7 @@ struct Accounts {
 
 /// Determines user and groups. Settings of the pod take precedence over those of the image
 /// (`user[:group]`).
-pub(super) fn resolve(rootfs: &Path, image: &str, wanted: &RunAs) -> Result<User> {
+pub(crate) fn resolve(rootfs: &Path, image: &str, wanted: &RunAs) -> Result<User> {
     let accounts =
         Accounts { passwd: read(rootfs, "etc/passwd"), group: read(rootfs, "etc/group") };
     let (image_user, image_group) = match image.split_once(':') {

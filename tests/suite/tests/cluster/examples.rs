@@ -20,7 +20,9 @@ const MANIFESTS: &[(&str, &str)] = &[
         "wait crd/backups.example.com --for=condition=Established --timeout=2m",
     ),
     ("custom-resource/backup.yaml", "get backup nightly"),
+    ("docker-build/job.yaml", "get job hello"),
 ];
+const DOCKERFILE: &str = "docker-build/Dockerfile";
 /// Programs, each with its output in the environment of `trireme env`.
 const PROGRAMS: &[(&str, &str)] = &[(
     "etcd-client.py",
@@ -59,8 +61,12 @@ fn every_example_is_covered() -> Result<()> {
             found.insert(next.display().to_string());
         }
     }
-    let covered: BTreeSet<String> =
-        MANIFESTS.iter().chain(PROGRAMS).map(|(name, _)| path(name)).collect();
+    let covered: BTreeSet<String> = MANIFESTS
+        .iter()
+        .chain(PROGRAMS)
+        .map(|(name, _)| path(name))
+        .chain([path(DOCKERFILE)])
+        .collect();
     assert_eq!(found, covered, "each file needs a row in MANIFESTS or PROGRAMS");
     Ok(())
 }
@@ -118,6 +124,27 @@ fi
 chmod 0700 "$PGDATA"
 exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp
 "#;
+
+    #[tokio::test]
+    async fn an_image_from_docker_build_runs_without_a_push() -> Result<()> {
+        require!(Containers, KUBECTL, Program("dockerd"), Program("docker"));
+        let options = Options { masters: 1, nodes: 1, runtime: "docker", ..Options::default() };
+        let mut cluster = Cluster::isolated(options.with_upstream_profile()).await?;
+        let host = format!("--host=unix://{}/node-1/engine.sock", cluster.dir().display());
+        let build =
+            [&host, "build", "--tag=hello:1", "--file", &path(DOCKERFILE), &path("docker-build")];
+        let built =
+            Command::new("docker").env("DOCKER_CONFIG", cluster.dir()).args(build).output().await?;
+        ensure!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+        // The image outlives the cluster's processes.
+        cluster.stop().await?;
+        cluster.boot().await?;
+        let ns = Namespace::create(&cluster, "examples").await?;
+        apply(&ns, "docker-build/").await?;
+        kubectl(&ns, "wait job/hello --for=condition=Complete --timeout=2m").await?;
+        assert_eq!(kubectl(&ns, "logs job/hello").await?, "Built here, never pushed.\n");
+        cluster.stop().await
+    }
 
     #[tokio::test]
     async fn postgres_keeps_its_rows_when_its_pod_is_deleted() -> Result<()> {

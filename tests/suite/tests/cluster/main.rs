@@ -23,6 +23,7 @@ mod persistent_volumes;
 mod pods;
 mod recorded_requests;
 mod released;
+mod runtimes;
 mod services;
 mod simulated;
 mod single_instance;

@@ -67,7 +67,7 @@ const ALL_CAPABILITIES: &[&str] = &[
 
 /// Capabilities of the container, without `CAP_`. As in containerd, names have any case, `ALL`
 /// is applied before single names, and dropping after adding.
-pub(super) fn names(security: &SecurityContext) -> Vec<String> {
+pub(crate) fn names(security: &SecurityContext) -> Vec<String> {
     let plain = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let add: Vec<String> = security.add_capabilities.iter().map(plain).collect();
     let drop: Vec<String> = security.drop_capabilities.iter().map(plain).collect();
