@@ -48,6 +48,10 @@ fn main() -> ExitCode {
         let _ = nix::sys::prctl::set_thp_disable(false);
         return ExitCode::from(u8::try_from(runtime::shim::main(args)).unwrap_or(1));
     }
+    // A CNI plugin takes no flags, and writes nothing but its result.
+    if std::env::args_os().skip(1).eq(["cni"]) {
+        return network::cni::main();
+    }
     let cli = match cli::parse() {
         Ok(cli) => cli,
         Err(code) => return code,

@@ -118,6 +118,9 @@ impl Runtime for Cri {
         let info = self.engine.last_info();
         Features {
             owns_network: true,
+            strict_groups: info
+                .as_ref()
+                .is_some_and(|info| info.features.supplemental_groups_policy),
             image_volumes: info.as_ref().is_some_and(|info| info.has_image_volumes()),
             handlers: info.map(|info| info.handlers.clone()).unwrap_or_default(),
             ..Features::default()

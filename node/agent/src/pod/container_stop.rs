@@ -63,8 +63,15 @@ impl ContainerStop {
             if self.ctx.shutdown.is_triggered() {
                 return;
             }
-            // It has got its stop signal: what is left is to kill it.
-            grace = Duration::ZERO;
+            grace = match error {
+                // An engine that is absent or starting has sent no signal.
+                runtime::Error::Unavailable { .. } | runtime::Error::Engine(_) => self
+                    .deadline
+                    .saturating_duration_since(Instant::now())
+                    .max(MIN_GRACE_AFTER_HOOK),
+                // It has got its stop signal: what is left is to kill it.
+                _ => Duration::ZERO,
+            };
         }
         failures.succeeded();
         self.handle.send(TaskResult::ContainerStopped { container_id: self.target.id });

@@ -99,6 +99,9 @@ impl RuntimePod {
             }
         }
         self.containers = refreshed;
+        if let Some(sandbox) = &mut self.sandbox {
+            sandbox.ready &= !runtime.has_sandbox_ended(&sandbox.id);
+        }
     }
 }
 

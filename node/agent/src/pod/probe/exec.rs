@@ -22,7 +22,8 @@ pub(crate) async fn run(
     timeout: Duration,
 ) -> Result<(i32, String), ExecError> {
     let command_text = command.join(" ");
-    let exec = Exec { command, stdout: true, stderr: true, ..Exec::default() };
+    let exec =
+        Exec { command, stdout: true, stderr: true, timeout: Some(timeout), ..Exec::default() };
     let session_end = async {
         let session = runtime.exec(id, exec).await.map_err(|error| stdx::chain(&error))?;
         let (stdout, stderr) = tokio::join!(read(session.stdout), read(session.stderr));
