@@ -2,6 +2,7 @@
 
 use crate::Threshold;
 use crate::node_shutdown::config::GracefulShutdown;
+use crate::resource_config::ResourceConfig;
 use k8s_openapi::api::core::v1::Taint;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
@@ -184,8 +185,9 @@ pub struct Config {
     /// Whether volumes and files are created on disk. With the simulated runtime they need not be,
     /// so that a machine can run thousands of Pods.
     pub create_files: bool,
-    /// Free disk space below which the node has `DiskPressure`.
+    /// Free disk space below which the node has `DiskPressure`, unless `resources` has a threshold.
     pub eviction_hard: Threshold,
+    pub resources: ResourceConfig,
     /// `kubeletVersion` in the Node's status.
     pub version: String,
 }
@@ -219,6 +221,7 @@ impl Config {
             images: ImageConfig::new(dir),
             create_files: true,
             eviction_hard: Threshold::Percent(10),
+            resources: ResourceConfig::default(),
             version: format!("{}+trireme", api::KUBERNETES_VERSION),
         }
     }

@@ -6,10 +6,11 @@ use crate::events::Events;
 use crate::images::puller::ImagePuller;
 use crate::ip_allocator::IpAllocator;
 use crate::node::lease::NodeLease;
+use crate::node::resources::NodeResources;
 use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::downward_api::DownwardApiContext;
 use crate::pod::host_port::HostPorts;
-use crate::resource_list::{self, ResourceList};
+use crate::resource_list::ResourceList;
 use crate::stats::NodeUsage;
 use crate::volume::csi::drivers::Drivers;
 use crate::volume::watched_objects::WatchedObjects;
@@ -45,15 +46,16 @@ pub(crate) struct Ctx {
     /// Resource usage, for the metrics endpoints.
     pub(crate) usage: Arc<NodeUsage>,
     pub(crate) allocatable: ResourceList,
+    pub(crate) resources: NodeResources,
     /// Lowest `oom_score_adj` that this process may set.
     pub(crate) min_oom_score_adj: i32,
     pub(crate) shutdown: Shutdown,
 }
 
 impl Ctx {
-    /// Allocatable memory in bytes.
+    /// Memory of the machine in bytes.
     pub(crate) fn memory_bytes(&self) -> i64 {
-        resource_list::integer_value_of(Some(&self.allocatable), "memory").unwrap_or(0)
+        i64::try_from(self.resources.machine.memory_bytes).unwrap_or(i64::MAX)
     }
 
     /// Values of the downward API for a Pod with these addresses.

@@ -11,10 +11,6 @@
 //! The agent keeps no Pods on disk. After a restart it finds sandboxes and containers
 //! in the runtime by their labels and takes them over without restarting anything, so killing it
 //! affects no Pod.
-//!
-//! Not supported yet: eviction under node pressure (Pods are evicted only for exceeding their own
-//! limits of local ephemeral storage), devices, volumes beyond those in `volume`, user namespaces,
-//! and environment variables from files.
 
 mod config;
 mod ctx;
@@ -28,6 +24,7 @@ mod node;
 mod node_shutdown;
 mod orphaned_pods;
 mod pod;
+mod resource_config;
 mod resource_list;
 mod run;
 mod server;
@@ -47,6 +44,7 @@ pub use error::{Error, Result};
 pub use images::credentials::of_node as node_credentials;
 pub use node_shutdown::config::GracefulShutdown;
 pub use pod::host_port::{HostPort, HostPorts};
+pub use resource_config::{EvictionConfig, Reservation, ResourceConfig};
 pub use run::{Links, run};
-pub use threshold::Threshold;
+pub use threshold::{Amount, Signal, Threshold};
 pub use volume::kubelet_dir::unmount_exposed_volumes;

@@ -10,8 +10,9 @@ use crate::images::puller::{ImagePuller, RunningPulls};
 use crate::images::{archive_import, garbage_collection};
 use crate::ip_allocator::IpAllocator;
 use crate::node::lease::NodeLease;
+use crate::node::resources::NodeResources;
 use crate::node::status_report::StatusReporter;
-use crate::node::{machine, object, registration, routes};
+use crate::node::{allocatable, cgroups, machine, object, registration, routes};
 use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::admission::NodeCapacity;
 use crate::pod::host_port::HostPorts;
@@ -22,6 +23,7 @@ use crate::server::Server;
 use crate::server::access::Access;
 use crate::static_pods::StaticPods;
 use crate::stats::{NodeUsage, NodeView};
+use crate::threshold::Signal;
 use crate::volume::csi;
 use crate::volume::csi::drivers::{self, Drivers};
 use crate::volume::local_provisioner::LocalProvisioner;
@@ -73,12 +75,15 @@ pub fn run(
 }
 
 async fn run_components(
-    config: Config,
+    mut config: Config,
     client: Client,
     links: Links,
     runtime: Arc<dyn Runtime>,
     shutdown: Shutdown,
 ) -> Result<()> {
+    config.resources.eviction.set_default(Signal::NodeFs, config.eviction_hard.into());
+    allocatable::validate(&config.resources, &machine::resources(&config.data_dir))
+        .map_err(Error::Config)?;
     let server = bind_server(&config).await?;
     let started_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     // Other users of the machine must not read the data of Pods.
@@ -135,6 +140,7 @@ impl Local {
         let capacity =
             NodeCapacity { max_pods: ctx.config.max_pods, allocatable: ctx.allocatable.clone() };
         let manager = PodManager::new(capacity, orphaned_pods::list(&*ctx.runtime).await?);
+        eviction::node_pressure::observe_once(&ctx);
         let workers = PodWorkers::new(ctx.clone(), manager);
         let static_pods = Arc::new(StaticPods::new(ctx.clone(), workers.clone()));
         let local = Self { ctx, workers, static_pods };
@@ -142,6 +148,7 @@ impl Local {
         let running = async move {
             tokio::join!(
                 workers.watch_runtime(),
+                cgroups::run(&ctx, &workers.manager),
                 static_pods.run(),
                 Box::pin(crate::node_shutdown::run(&ctx, &workers.manager)),
                 lease_expiry::run_hooks(&ctx, &workers.manager),
@@ -226,6 +233,7 @@ async fn context(
         usage: Arc::new(NodeUsage::new(runtime.clone())),
         allocatable: object::allocatable(&config, &capacity),
         min_oom_score_adj: machine::min_oom_score_adj(),
+        resources: NodeResources::new(&config),
         host_ports: links.ports,
         csi: Drivers::default(),
         shutdown: shutdown.clone(),
@@ -298,7 +306,7 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
         orphaned_pods::remove(ctx.clone(), manager, |uid| static_pods.may_have(uid)).await;
         tracing::info!(node = ctx.config.name, pods = pods.len(), "agent started");
         tokio::join!(
-            eviction::run(ctx, manager),
+            eviction::local_storage::run(ctx, manager),
             csi::unmount_orphans(ctx, manager),
             csi::expansion::run(ctx, manager)
         );
@@ -306,6 +314,7 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
     tokio::join!(
         single_instance::take_over(ctx, manager),
         static_pods.run_mirrors(pods),
+        eviction::node_pressure::run(ctx, manager),
         after_orphans
     );
 }

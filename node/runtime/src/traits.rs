@@ -119,6 +119,10 @@ pub trait Containers: Send + Sync + 'static {
 pub trait Images: Send + Sync + 'static {
     /// Disk usage of all images. Visits every file.
     async fn image_usage(&self) -> Result<DiskUsage>;
+    /// A directory on the file system of images and writable layers, if the driver knows one.
+    async fn image_dir(&self) -> Option<std::path::PathBuf> {
+        None
+    }
     /// Imports all images of an archive (OCI layout or docker-archive, plain or compressed).
     async fn import_image(&self, archive: &std::path::Path) -> Result<Vec<Image>>;
     /// Pulls an image. The registry is asked even if the image is present.

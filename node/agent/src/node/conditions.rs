@@ -1,51 +1,13 @@
 //! Node conditions: `Ready`, `MemoryPressure`, `DiskPressure` and `PIDPressure`.
 
-use super::machine::{self, Disk};
-use crate::{Threshold, config::Config};
 use k8s_openapi::api::core::v1::NodeCondition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-
-/// Available memory below which a node has `MemoryPressure`.
-const MIN_AVAILABLE_MEMORY_BYTES: u64 = 100 << 20;
-/// Free inodes below which a node has `DiskPressure`.
-const MIN_FREE_INODES: Threshold = Threshold::Percent(5);
-/// Free process ids below which a node has `PIDPressure`.
-const MIN_FREE_PIDS: Threshold = Threshold::Percent(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pressure {
     pub(crate) memory: bool,
     pub(crate) disk: bool,
     pub(crate) pids: bool,
-}
-
-/// Measures memory, disk and process ids of the machine.
-pub(crate) fn pressure(config: &Config) -> Pressure {
-    if !config.create_files {
-        // Simulated Pods do not use the machine's resources.
-        return Pressure::default();
-    }
-    let available = machine::meminfo("MemAvailable");
-    Pressure {
-        memory: available.is_some_and(|available| available < MIN_AVAILABLE_MEMORY_BYTES),
-        disk: machine::disk(&config.data_dir)
-            .is_some_and(|disk| is_low(disk, config.eviction_hard)),
-        pids: pids()
-            .is_some_and(|(used, most)| MIN_FREE_PIDS.is_crossed(most.saturating_sub(used), most)),
-    }
-}
-
-fn is_low(disk: Disk, min_free: Threshold) -> bool {
-    min_free.is_crossed(disk.free, disk.total)
-        || MIN_FREE_INODES.is_crossed(disk.inodes_free, disk.inodes)
-}
-
-/// Number of tasks of the machine, and its maximum.
-pub(crate) fn pids() -> Option<(u64, u64)> {
-    let load = std::fs::read_to_string("/proc/loadavg").ok()?;
-    let used = load.split_whitespace().nth(3)?.split('/').nth(1)?.parse().ok()?;
-    let most = std::fs::read_to_string("/proc/sys/kernel/pid_max").ok()?.trim().parse().ok()?;
-    Some((used, most))
 }
 
 /// All conditions. `not_ready` is the reason why the node cannot run Pods. Transition times are

@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::sys::statvfs::statvfs;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -10,12 +11,16 @@ const CAP_SYS_RESOURCE: u32 = 24;
 /// The lowest `oom_score_adj` of the kernel.
 const MIN_OOM_SCORE_ADJ: i32 = -1000;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Machine {
     pub(crate) cpus: usize,
     pub(crate) memory_bytes: u64,
     /// Size of the file system with the Pods' files.
     pub(crate) disk_bytes: u64,
+    /// Maximum number of processes and threads.
+    pub(crate) pids: u64,
+    /// Bytes in huge pages by page size. They are part of `memory_bytes`.
+    pub(crate) huge_pages: BTreeMap<u64, u64>,
 }
 
 pub(crate) fn resources(data_dir: &Path) -> Machine {
@@ -23,7 +28,17 @@ pub(crate) fn resources(data_dir: &Path) -> Machine {
         cpus: std::thread::available_parallelism().map_or(1, |count| count.get()),
         memory_bytes: meminfo("MemTotal").unwrap_or(0),
         disk_bytes: disk(data_dir).map_or(0, |disk| disk.total),
+        pids: pids().map_or(0, |(_, most)| most),
+        huge_pages: runtime::cgroup::huge_pages::pools(),
     }
+}
+
+/// Number of processes and threads of the machine, and its maximum.
+pub(crate) fn pids() -> Option<(u64, u64)> {
+    let load = fs::read_to_string("/proc/loadavg").ok()?;
+    let used = load.split_whitespace().nth(3)?.split('/').nth(1)?.parse().ok()?;
+    let limit = |path: &str| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
+    Some((used, limit("/proc/sys/kernel/pid_max")?.min(limit("/proc/sys/kernel/threads-max")?)))
 }
 
 /// Start time of the machine in seconds since 1970.

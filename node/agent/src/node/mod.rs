@@ -1,10 +1,13 @@
 //! The Node object: registration, status reports, the heartbeat Lease, and routes to other nodes.
 
+pub(crate) mod allocatable;
+pub(crate) mod cgroups;
 pub(crate) mod conditions;
 pub(crate) mod fenced_pods;
 pub(crate) mod lease;
 pub(crate) mod machine;
 pub(crate) mod object;
 pub(crate) mod registration;
+pub(crate) mod resources;
 pub(crate) mod routes;
 pub(crate) mod status_report;

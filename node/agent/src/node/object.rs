@@ -1,8 +1,10 @@
 //! Builds the Node object: labels, capacity, allocatable resources and status. Pure.
 
+use super::allocatable::withheld;
 use super::machine::Machine;
 use crate::config::Config;
 use crate::resource_list::{self, ResourceList};
+use api::quantity::{Format, Quantity as Exact};
 use k8s_openapi::api::core::v1::{
     ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeDaemonEndpoints, NodeSpec, NodeStatus,
     NodeSystemInfo,
@@ -14,8 +16,6 @@ use std::collections::BTreeMap;
 
 /// Maximum number of images in a status, as upstream.
 const MAX_IMAGES: usize = 50;
-/// Memory that is not allocatable, because with less available the node has `MemoryPressure`.
-const EVICTION_MEMORY_BYTES: i64 = 100 << 20;
 
 /// Resources of the machine, and those that the settings add or replace.
 pub(crate) fn capacity(config: &Config, machine: Machine) -> ResourceList {
@@ -27,6 +27,10 @@ pub(crate) fn capacity(config: &Config, machine: Machine) -> ResourceList {
         ("hugepages-2Mi".to_owned(), Quantity("0".into())),
         ("hugepages-1Gi".to_owned(), Quantity("0".into())),
     ]);
+    let binary = |bytes: u64| Exact::from_value(bytes.try_into().unwrap_or(0), Format::Binary);
+    for (size, bytes) in machine.huge_pages {
+        capacity.insert(format!("hugepages-{}", binary(size)), Quantity(binary(bytes).to_string()));
+    }
     capacity.extend(config.capacity.clone());
     capacity
 }
@@ -34,16 +38,24 @@ pub(crate) fn capacity(config: &Config, machine: Machine) -> ResourceList {
 /// Capacity less what must stay free. Capacities of the settings are allocatable as a whole.
 pub(crate) fn allocatable(config: &Config, capacity: &ResourceList) -> ResourceList {
     let mut allocatable = capacity.clone();
-    if !config.capacity.contains_key("memory")
-        && let Some(memory) = allocatable.get_mut("memory")
-    {
-        let left = (resource_list::integer_value(memory) - EVICTION_MEMORY_BYTES).max(0);
-        *memory = Quantity(format!("{}Ki", left / 1024));
-    }
-    if !config.capacity.contains_key("ephemeral-storage")
-        && let Some(disk) = allocatable.get_mut("ephemeral-storage")
-    {
-        *disk = Quantity((resource_list::integer_value(disk) / 10 * 9).to_string());
+    let amount = |name: &str| resource_list::integer_value_of(Some(capacity), name).unwrap_or(0);
+    let (memory, disk) = (amount("memory"), amount("ephemeral-storage"));
+    let cpu = resource_list::milli_value_of(Some(capacity), "cpu").unwrap_or(0);
+    let huge_pages = capacity.keys().filter(|name| resource_list::huge_page_size(name).is_some());
+    let huge_pages: i64 = huge_pages.map(|name| amount(name)).sum();
+    let withheld = withheld(&config.resources, memory, disk);
+    let left = |all: i64, withheld: i64| all.saturating_sub(withheld).max(0);
+    for (name, text) in [
+        (
+            "cpu",
+            Exact::from_milli_value(left(cpu, withheld.milli_cpus), Format::Decimal).to_string(),
+        ),
+        ("memory", format!("{}Ki", left(memory - huge_pages, withheld.memory_bytes) / 1024)),
+        ("ephemeral-storage", left(disk, withheld.disk_bytes).to_string()),
+    ] {
+        if !config.capacity.contains_key(name) {
+            allocatable.insert(name.to_owned(), Quantity(text));
+        }
     }
     allocatable
 }
@@ -119,12 +131,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn reservations_thresholds_and_huge_pages_are_not_allocatable() {
+        let mut config = Config::new("n", "10.0.0.1".parse().unwrap(), "/tmp/x".as_ref());
+        config.resources.reserved = "cpu=250m,memory=412Mi,ephemeral-storage=600".parse().unwrap();
+        let huge_pages = [(2 << 20, 256 << 20)].into();
+        let machine =
+            Machine { cpus: 2, memory_bytes: 1 << 30, disk_bytes: 1_024_000, pids: 1, huge_pages };
+        let all = allocatable(&config, &capacity(&config, machine));
+        let found = ["cpu", "memory", "ephemeral-storage", "hugepages-2Mi"]
+            .map(|name| all[name].0.as_str());
+        assert_eq!(found, ["1750m", "262144Ki", "921000", "256Mi"]);
+    }
+
+    #[test]
     fn capacities_in_the_settings_replace_those_of_the_machine() {
         let mut config =
             Config::new("n", "10.0.0.1".parse().unwrap(), std::path::Path::new("/tmp/x"));
         config.capacity.insert("cpu".into(), Quantity("8".into()));
         config.listen = Some("10.0.0.1:10250".parse().unwrap());
-        let machine = Machine { cpus: 2, memory_bytes: 1 << 30, disk_bytes: 10 << 30 };
+        let machine =
+            Machine { cpus: 2, memory_bytes: 1 << 30, disk_bytes: 10 << 30, ..Machine::default() };
         let capacity = capacity(&config, machine);
         assert_eq!(capacity["cpu"].0, "8");
         assert_eq!(capacity["memory"].0, "1048576Ki");

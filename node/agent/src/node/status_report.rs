@@ -76,6 +76,7 @@ impl StatusReporter {
             tokio::select! {
                 () = tokio::time::sleep(profile.observe_interval()) => {}
                 () = changed.notified() => {}
+                () = self.ctx.resources.pressure_changed.notified() => {}
                 () = self.ctx.node_shutdown.changed() => {}
                 () = self.ctx.csi.volumes_in_use.changed() => {}
             }
@@ -99,7 +100,7 @@ impl StatusReporter {
         let images = ctx.runtime.list_images().await.unwrap_or_default();
         let version = ctx.runtime.version().await;
         let not_ready = version.err().map(|error| format!("container runtime: {error}"));
-        let pressure = conditions::pressure(&ctx.config);
+        let pressure = ctx.resources.pressure();
         let not_ready = ctx.node_shutdown.not_ready().or(not_ready);
         let now = Time(Timestamp::now());
         let conditions =

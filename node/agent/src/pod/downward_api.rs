@@ -1,6 +1,7 @@
 //! Values of the downward API: `fieldRef` and `resourceFieldRef`.
 
-use crate::resource_list::{ResourceList, integer_value, milli_value};
+use super::requirements;
+use crate::resource_list::{ResourceList, huge_page_size, integer_value, milli_value};
 use k8s_openapi::api::core::v1::{Container, ObjectFieldSelector, Pod, ResourceFieldSelector};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -86,6 +87,7 @@ fn quoted(value: &str) -> String {
 
 /// A request or limit of a container, divided by the selector's divisor and rounded up.
 pub(crate) fn resource(
+    pod: &Pod,
     container: &Container,
     context: &DownwardApiContext,
     selector: &ResourceFieldSelector,
@@ -96,8 +98,11 @@ pub(crate) fn resource(
         Some(("requests", name)) => (resources.and_then(|all| all.requests.as_ref()), name),
         _ => return Err(format!("unsupported container resource : {}", selector.resource)),
     };
-    let limit = selector.resource.starts_with("limits");
-    let fallback = limit.then(|| context.allocatable.get(name)).flatten();
+    // As in upstream's `defaultPodLimitsForDownwardAPI`. A container without a limit gets no huge pages.
+    let has_default = selector.resource.starts_with("limits") && huge_page_size(name).is_none();
+    let pod_level = requirements::pod_level(pod).and_then(|all| all.limits.as_ref()?.get(name));
+    let pod_level = pod_level.filter(|limit| milli_value(limit) > 0);
+    let fallback = pod_level.or(context.allocatable.get(name)).filter(|_| has_default);
     let value = list.and_then(|list| list.get(name)).filter(|quantity| milli_value(quantity) > 0);
     let quantity = value.or(fallback).cloned().unwrap_or_default();
     let divisor = selector.divisor.as_ref().filter(|divisor| milli_value(divisor) > 0);
@@ -163,7 +168,7 @@ mod tests {
             let selector = serde_json::from_value(json!({
                 "resource": resource, "divisor": divisor,
             }));
-            super::resource(container, &context, &selector.unwrap()).unwrap()
+            super::resource(&pod, container, &context, &selector.unwrap()).unwrap()
         };
         assert_eq!(value("limits.cpu", "0"), "1");
         assert_eq!(value("limits.cpu", "1m"), "250");

@@ -144,7 +144,7 @@ impl EnvSources {
             let named = selector.container_name.as_deref().filter(|name| !name.is_empty());
             let other = named.and_then(|name| super::spec::container(pod, name));
             let container = other.as_ref().map_or(container, |(_, container)| container.as_ref());
-            return downward_api::resource(container, &self.downward_api, selector).map(Some);
+            return downward_api::resource(pod, container, &self.downward_api, selector).map(Some);
         }
         if let Some(key) = &source.config_map_key_ref {
             let optional = key.optional.unwrap_or(false);

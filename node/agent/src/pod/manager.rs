@@ -6,6 +6,8 @@ use super::resize;
 use super::runtime_pod::RuntimePod;
 use super::spec;
 use super::worker_state::ResizePending;
+use crate::eviction;
+use crate::node::conditions::Pressure;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
@@ -40,7 +42,7 @@ impl PodManager {
     }
 
     /// Adds a Pod, or updates it to this version; returns it if it is new.
-    pub(crate) fn set(&self, pod: Arc<Pod>) -> Option<NewPod> {
+    pub(crate) fn set(&self, pod: Arc<Pod>, pressure: Pressure) -> Option<NewPod> {
         let uid = spec::id(&pod).uid;
         let mut state = self.state.lock();
         if let Some(handle) = state.pods.get(&uid) {
@@ -53,7 +55,10 @@ impl PodManager {
             && !has_ended(&pod)
             && pod.metadata.deletion_timestamp.is_none();
         let rejection = is_candidate
-            .then(|| admission::check(&pod, &allocated(&state, None), &self.capacity))
+            .then(|| {
+                eviction::admission::check(&pod, pressure)
+                    .or_else(|| admission::check(&pod, &allocated(&state, None), &self.capacity))
+            })
             .flatten();
         let handle = PodHandle::new(pod);
         handle.set_runtime_pod(Arc::new(runtime_pod.clone()));

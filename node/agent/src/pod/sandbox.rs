@@ -68,7 +68,10 @@ fn config(ctx: &Ctx, id: &PodId, pod: &Pod) -> SandboxConfig {
         share_processes: spec.and_then(|spec| spec.share_process_namespace).unwrap_or(false),
         sysctls: sysctls.map(|one| (one.name.clone(), one.value.clone())).collect(),
         cgroup: qos::cgroup(pod),
-        resources: qos::pod_resources(pod),
+        resources: runtime::Resources {
+            pids: ctx.config.resources.pod_max_pids.unwrap_or(0),
+            ..qos::pod_resources(pod)
+        },
         privileged: has_privileged_container(pod),
         log_dir: ctx.config.pod_logs(&id.namespace, &id.name, &id.uid),
         labels: pod_labels(pod, id),

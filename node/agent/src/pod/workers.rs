@@ -66,7 +66,9 @@ impl PodWorkers {
         if spec::is_mirror(&pod) {
             return;
         }
-        let Some(NewPod { handle, runtime_pod, mut rejection }) = self.manager.set(pod) else {
+        let Some(NewPod { handle, runtime_pod, mut rejection }) =
+            self.manager.set(pod, self.ctx.resources.pressure())
+        else {
             return;
         };
         rejection = crate::node_shutdown::admit(&self.ctx, &handle).or(rejection);

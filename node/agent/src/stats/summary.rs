@@ -1,7 +1,7 @@
 //! `/stats/summary`: the kubelet's Summary API (`stats/v1alpha1`).
 
 use super::{NodeUsage, NodeView, PodView, Sample};
-use crate::node::{conditions, machine, machine::Disk};
+use crate::node::{machine, machine::Disk};
 use crate::pod::ephemeral_storage::is_ephemeral;
 use crate::timestamps;
 use crate::volume::claim;
@@ -128,7 +128,7 @@ impl Summary<'_> {
             let images = file_system(disk, images, at);
             node["runtime"] = json!({"imageFs": images, "containerFs": images});
         }
-        if let Some((running, max)) = conditions::pids() {
+        if let Some((running, max)) = machine::pids() {
             node["rlimit"] = json!({"time": time(at), "maxpid": max, "curproc": running});
         }
         node

@@ -40,6 +40,8 @@ impl Node {
         api.put("nodes", json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"}}));
         let mut config = Config::new("n1", "10.0.0.1".parse().unwrap(), dir.path());
         config.create_files = false;
+        // The machine's disk may be nearly full.
+        config.resources.eviction.hard = Some([].into());
         change(&mut config);
         let runtime = Simulated::new(runtime::Config::new("n1", dir.path()));
         let shutdown = Shutdown::new();

@@ -101,7 +101,7 @@ pub(crate) fn downward_api(
                 let container = spec::container(pod, name);
                 let (_, container) = container
                     .ok_or_else(|| format!("couldn't find container {name:?} of the pod"))?;
-                downward_api::resource(&container, context, selector)?
+                downward_api::resource(pod, &container, context, selector)?
             }
             (None, None) => String::new(),
         };

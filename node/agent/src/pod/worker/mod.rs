@@ -355,6 +355,7 @@ impl Worker {
     /// Publishes what the worker has seen: to the rest of the agent and to the API server.
     fn report(&self, plan: &Plan) {
         self.handle.set_runtime_pod(Arc::new(self.runtime_pod.clone()));
+        self.ctx.resources.pods_changed.notify_one();
         let termination = self.state.termination.as_ref();
         if termination.is_none_or(|one| one.cause != TerminationCause::ObjectGone)
             && !self.is_suspended()
