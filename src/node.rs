@@ -3,6 +3,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod container_runtime;
+mod oci_runtime;
 pub(crate) mod registration;
 mod shutdown;
 
@@ -117,6 +118,8 @@ pub(crate) struct Args {
     authorization_webhook_cache_unauthorized_ttl: Duration,
     #[command(flatten)]
     images: image::NodeArgs,
+    #[command(flatten)]
+    oci: oci_runtime::OciArgs,
     #[command(flatten)]
     registration: registration::RegistrationArgs,
     #[command(flatten)]
@@ -262,6 +265,7 @@ fn agent(
     let client = Client::from_kubeconfig(&args.kubeconfig)
         .with_context(|| format!("kubeconfig {}", args.kubeconfig.display()))?;
     let runtime = runtime_config(name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
+    let runtime = args.oci.apply(&args.container_runtime.runtime, runtime)?;
     let runtime = args.container_runtime.open(runtime)?;
     let simulated = args.container_runtime.runtime == "simulated";
     let mut config = agent::Config::new(name, args.address().into(), &args.root_dir);
@@ -282,6 +286,7 @@ fn agent(
     config.self_fencing = self_fencing(args, config.profile)?;
     config.graceful_shutdown = args.shutdown.config()?;
     args.registration.apply(&mut config)?;
+    config.seccomp_default = args.oci.seccomp_default;
     config.max_pods = args.max_pods;
     config.eviction_hard = args.eviction_hard;
     let manifests = args.pod_manifest_path.clone();

@@ -14,6 +14,9 @@ const PASSED_ON: &[&str] = &[
     "kube-reserved",
     "eviction-hard",
     "max-pods",
+    "oci-runtime",
+    "runtime-handler",
+    "seccomp-default",
 ];
 
 /// The flags that were given, as text.

@@ -149,6 +149,8 @@ pub struct Config {
     pub volumes_dir: PathBuf,
     /// Directory in which CSI drivers register and mount, `/var/lib/kubelet` in their manifests.
     pub kubelet_dir: PathBuf,
+    /// Whether containers that name no seccomp profile get `RuntimeDefault`.
+    pub seccomp_default: bool,
     /// Directory of container logs: `<namespace>_<pod>_<uid>/<container>/<n>.log` below it.
     pub log_dir: PathBuf,
     /// Directory in which the network namespaces of Pods are mounted.
@@ -201,6 +203,7 @@ impl Config {
             data_dir: dir.join("agent"),
             volumes_dir: dir.join("volumes"),
             kubelet_dir: dir.join("kubelet"),
+            seccomp_default: false,
             log_dir: dir.join("logs"),
             netns_dir: PathBuf::from("/run/trireme").join(name).join("netns"),
             network: None,

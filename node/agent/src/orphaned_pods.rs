@@ -68,7 +68,7 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
     }
     if let Some(network) = &ctx.network {
         network.teardown_pod(uid).await?;
-        network::netns::remove(&ctx.config.netns_dir.join(uid)).await?;
+        crate::pod::networking::remove_netns(&ctx.config.netns_dir.join(uid)).await?;
     }
     if ctx.config.create_files {
         volume::remove(ctx, uid).await?;

@@ -10,4 +10,5 @@ pub(crate) mod object;
 pub(crate) mod registration;
 pub(crate) mod resources;
 pub(crate) mod routes;
+mod runtime_features;
 pub(crate) mod status_report;

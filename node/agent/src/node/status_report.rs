@@ -107,6 +107,8 @@ impl StatusReporter {
             conditions::conditions(pressure, not_ready.as_deref(), &self.conditions, &now);
         NodeStatus {
             conditions: Some(conditions),
+            features: Some(super::runtime_features::of_node(&ctx.runtime.features())),
+            runtime_handlers: super::runtime_features::handlers(ctx.runtime.features()),
             volumes_in_use: ctx.csi.volumes_in_use.names(&ctx.config),
             ..object::status(&ctx.config, &self.capacity, &self.system_info, &images)
         }

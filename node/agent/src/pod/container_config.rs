@@ -93,9 +93,10 @@ impl ContainerConfigBuilder<'_> {
         for (at, mount) in self.container.volume_mounts.iter().flatten().enumerate() {
             mounts.push(self.volume_mount(&dir, at, mount)?);
         }
-        // Upstream, the first is a writable mount of the kubelet, the second one of containerd.
+        // Upstream, the first is a writable mount of the kubelet, the others are of containerd.
         for (file, target, read_only) in [
             ("etc-hosts", "/etc/hosts", false),
+            ("hostname", "/etc/hostname", read_only_root),
             ("resolv.conf", "/etc/resolv.conf", read_only_root),
         ] {
             let taken = mounts.iter().any(|mount: &Mount| mount.target == Path::new(target));

@@ -32,7 +32,12 @@ pub(super) async fn attach(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<NetworkAt
         return Ok(NetworkAttachment { ips: vec![IpAddr::V4(ip)], netns: None });
     };
     let netns = netns_path(ctx, id);
-    network::netns::create(&netns).await?;
+    if super::user_namespace::is_requested(pod) {
+        let ids = super::user_namespace::ids(&ctx.config, &id.uid).await?;
+        ctx.runtime.create_owned_netns(&netns, ids).await?;
+    } else {
+        network::netns::create(&netns).await?;
+    }
     let request =
         network::PodRequest { uid: id.uid.clone(), name: id.to_string(), netns: netns.clone() };
     let address = network.setup_pod(&request).await?;
@@ -64,13 +69,19 @@ pub(super) fn open_host_ports(ctx: &Ctx, id: &PodId, pod: &Pod, ips: &[IpAddr]) 
     }
 }
 
+/// Removes a Pod's network namespace, and the user namespace that owns it.
+pub(crate) async fn remove_netns(netns: &std::path::Path) -> Result<()> {
+    network::netns::remove(&runtime::user_namespace::owner_of(netns)).await?;
+    Ok(network::netns::remove(netns).await?)
+}
+
 /// Disconnects a Pod and releases its address. Idempotent.
 pub(super) async fn detach(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<()> {
     open_host_ports(ctx, id, pod, &[]);
     match &ctx.network {
         Some(network) if !spec::host_network(pod) => {
             network.teardown_pod(&id.uid).await?;
-            network::netns::remove(&netns_path(ctx, id)).await?;
+            remove_netns(&netns_path(ctx, id)).await?;
         }
         _ => ctx.ip_allocator.release(&id.uid),
     }

@@ -1,9 +1,9 @@
-//! Creation of a Pod's sandbox, with the `hosts` and `resolv.conf` files that its containers share.
+//! Creation of a Pod's sandbox, with the `hosts`, `hostname` and `resolv.conf` files that its containers share.
 
 use super::container_config::pod_labels;
 use super::networking::NetworkAttachment;
 use super::spec::{self, PodId};
-use super::{dns, qos};
+use super::{dns, qos, user_namespace};
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
 use api::fields;
@@ -19,15 +19,22 @@ pub(super) async fn create(
     attempt: u32,
     network: NetworkAttachment,
 ) -> Result<Sandbox> {
-    // Pod Security lets a Pod with a user namespace run as root. Without the namespace, that is root of the node.
-    if pod.spec.as_ref().and_then(|spec| spec.host_users) == Some(false) {
-        return Err(Error::Pod("user namespaces are not supported (`hostUsers: false`)".into()));
-    }
     if ctx.config.create_files {
         write_dns_files(ctx, id, pod, &network.ips).await?;
     }
     let handler = runtime_handler(ctx, pod).await?;
-    let config = SandboxConfig { netns: network.netns, handler, attempt, ..config(ctx, id, pod) };
+    let mut ids = None;
+    if user_namespace::is_requested(pod) {
+        user_namespace::check_handler(ctx, &handler)?;
+        ids = Some(user_namespace::ids(&ctx.config, &id.uid).await?);
+    }
+    let config = SandboxConfig {
+        user_namespace: ids,
+        netns: network.netns,
+        handler,
+        attempt,
+        ..config(ctx, id, pod)
+    };
     Ok(ctx.runtime.run_pod_sandbox(config).await?)
 }
 
@@ -96,7 +103,13 @@ async fn write_dns_files(ctx: &Ctx, id: &PodId, pod: &Pod, ips: &[IpAddr]) -> Re
     let hosts = dns::hosts_file(pod, ips, &config.cluster_domain, &node_hosts);
     let resolver =
         dns::resolv_conf(pod, &config.cluster_dns, &config.cluster_domain, &node_resolver);
-    for (name, text) in [("etc-hosts", hosts), ("resolv.conf", resolver.to_string())] {
+    let hostname = match self::config(ctx, id, pod).hostname.as_str() {
+        "" => tokio::fs::read_to_string("/proc/sys/kernel/hostname").await.unwrap_or_default(),
+        name => format!("{name}\n"),
+    };
+    for (name, text) in
+        [("etc-hosts", hosts), ("hostname", hostname), ("resolv.conf", resolver.to_string())]
+    {
         let file = dir.join(name);
         tokio::fs::write(&file, text).await.map_err(Error::io("write", &file))?;
     }

@@ -11,10 +11,8 @@ use std::sync::LazyLock;
 /// Prefix of the annotation with a container's AppArmor profile.
 const APPARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 /// Whether the kernel has `mount_setattr`, which came with Linux 5.12.
-static HAS_RECURSIVE_READ_ONLY: LazyLock<bool> = LazyLock::new(|| {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).ge([5, 12])
-});
+static HAS_RECURSIVE_READ_ONLY: LazyLock<bool> =
+    LazyLock::new(|| runtime::oci::is_kernel_at_least([5, 12]));
 
 /// Converts a user or group id, which the API server has validated.
 fn id_from(value: i64) -> Option<u32> {
@@ -109,7 +107,8 @@ pub(crate) fn apparmor(pod: &Pod, container: &Container) -> Result<AppArmor> {
     let annotation = annotation.filter(|text| !text.is_empty()).map(str::to_owned);
     let pod_level = || pod.spec.as_ref()?.security_context.as_ref()?.app_armor_profile.as_ref();
     let profile = own.map(as_annotation).or(annotation).or_else(|| pod_level().map(as_annotation));
-    match profile.as_deref().unwrap_or("unconfined") {
+    let Some(profile) = profile else { return Ok(runtime::apparmor::implicit_profile()) };
+    match profile.as_str() {
         "unconfined" => Ok(AppArmor::Unconfined),
         "runtime/default" => Ok(AppArmor::RuntimeDefault),
         text => {
@@ -143,7 +142,11 @@ fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Result<Seccomp>
     let own = container.security_context.as_ref();
     let own = own.and_then(|own| own.seccomp_profile.as_ref());
     let Some(SeccompProfile { type_, localhost_profile }) = own.or(pod_level) else {
-        return Ok(Seccomp::Unconfined);
+        return Ok(if config.seccomp_default {
+            Seccomp::RuntimeDefault
+        } else {
+            Seccomp::Unconfined
+        });
     };
     // No API server has validated a static Pod.
     let descends = |name: &str| {
@@ -155,7 +158,10 @@ fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Result<Seccomp>
         ("Unconfined", _) => Ok(Seccomp::Unconfined),
         ("RuntimeDefault", _) => Ok(Seccomp::RuntimeDefault),
         ("Localhost", Some(name)) if descends(name) => {
-            read_profile(&config.data_dir.join("seccomp").join(name))
+            // Releases up to 0.2 read profiles from the agent's own directory.
+            let [path, old] =
+                [&config.kubelet_dir, &config.data_dir].map(|dir| dir.join("seccomp").join(name));
+            read_profile(if !path.exists() && old.exists() { &old } else { &path })
         }
         ("Localhost", _) => {
             Err(Error::Pod("seccomp localhostProfile must be a descending path".into()))
@@ -165,8 +171,8 @@ fn seccomp(config: &Config, pod: &Pod, container: &Container) -> Result<Seccomp>
 }
 
 fn read_profile(path: &Path) -> Result<Seccomp> {
-    let text = std::fs::read(path).map_err(Error::io("load seccomp profile", path))?;
-    let reason = match serde_json::from_slice::<serde_json::Value>(&text) {
+    let text = stdx::file::read_text(path).map_err(Error::io("load seccomp profile", path))?;
+    let reason = match serde_json::from_str::<serde_json::Value>(&text) {
         // runc would run the container without a filter.
         Ok(profile) if profile["defaultAction"].as_str().is_none_or(str::is_empty) => {
             "it has no defaultAction".to_owned()
@@ -326,6 +332,27 @@ mod tests {
             let (pod, container) = pod_with(&json!({}), "", &own);
             let error = with_profiles(&config, &pod, &container).unwrap_err().text();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn seccomp_profiles_come_from_the_kubelets_directory_or_the_default_of_the_node() {
+        let dir = crate::testing::Dir::new("seccomp-default");
+        let mut config = Config::new("n", "127.0.0.1".parse().unwrap(), dir.path());
+        config.seccomp_default = true;
+        let profile = json!({"defaultAction": "SCMP_ACT_LOG"});
+        let path = config.kubelet_dir.join("seccomp/a/log.json");
+        stdx::file::replace_unsynced(&path, profile.to_string().as_bytes(), 0o600).unwrap();
+        for (own, expected) in [
+            (json!(null), Seccomp::RuntimeDefault),
+            (json!({"type": "Unconfined"}), Seccomp::Unconfined),
+            (
+                json!({"type": "Localhost", "localhostProfile": "a/log.json"}),
+                Seccomp::Profile(profile),
+            ),
+        ] {
+            let (pod, container) = pod_with(&json!({}), "", &json!({"seccompProfile": own}));
+            assert_eq!(seccomp(&config, &pod, &container).unwrap(), expected);
         }
     }
 

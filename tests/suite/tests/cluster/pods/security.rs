@@ -149,3 +149,21 @@ async fn read_only_settings_cover_nested_mounts_and_the_resolver_file() -> Resul
     );
     cluster.release().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pod_with_a_user_namespace_owns_its_network_and_volumes() -> Result<()> {
+    require!(Containers, KUBECTL);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("userns").await?;
+    let script = "awk '{print ($2 >= 65536), $3}' /proc/self/uid_map; touch /d/f; stat -c %u:%g /d/f; \
+        ip link set eth0 mtu 1300 && cat /etc/hostname /var/run/secrets/*/*/namespace";
+    let own = json!({"volumeMounts": [{"name": "d", "mountPath": "/d"}],
+        "securityContext": {"capabilities": {"add": ["NET_ADMIN"]}}});
+    let spec = json!({"restartPolicy": "Never", "hostUsers": false, "securityContext": {"fsGroup": 200},
+        "containers": [with(shell(script), own)], "volumes": [{"name": "d", "emptyDir": {}}]});
+    ns.pod("mapped", spec).await?;
+    ns.until_finished("mapped").await;
+    let log = ns.logs("mapped", &[]).await?;
+    assert!(log.starts_with("1 65536\n0:200\nmapped\nuserns"), "{log}");
+    cluster.release().await
+}
