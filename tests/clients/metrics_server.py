@@ -63,9 +63,12 @@ def run(context: Context) -> tuple[int, int]:
     """Changes the load with each master dead; checks the figures and the number of replicas."""
     release = os.path.join(module(MODULE, VERSION), 'manifests', 'overlays', 'release')
     with Cluster(context, images=[archive(context.cache)], nodes=NODES) as cluster:
+        cluster.until('the addon serves metrics', lambda: cluster.run('kubectl', 'top', 'node')[0] == 0)
         cluster.output('kubectl', 'apply', '--kustomize', release)
         cluster.apply(LOAD)
         cluster.until_condition('apiservice', 'v1beta1.metrics.k8s.io', condition='Available')
+        addon = ('kubectl', 'get', 'deployment/trireme-metrics', '--namespace=kube-system')
+        cluster.until('the addon has given way', lambda: cluster.run(*addon)[0] != 0)
         cluster.until_condition('horizontalpodautoscaler', 'load', condition='ScalingActive')
         for _, (busy, replicas) in zip(cluster.each_master_killed(), STEPS, strict=True):
             loaded = set_load(cluster, busy)
