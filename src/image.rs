@@ -34,7 +34,7 @@ enum Action {
         #[command(flatten)]
         selection: NodeSelection,
     },
-    /// Import an image archive (docker save or OCI layout; plain, gzip or zstd) or a directory in OCI layout.
+    /// Import an image archive (docker save, OCI layout or ACI; plain or compressed) or a directory in OCI layout.
     Import {
         /// Path of the archive or directory.
         archive: PathBuf,

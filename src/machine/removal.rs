@@ -99,6 +99,10 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     runtime::oci::cleanup(runtime_config()?).await.context("removing the containers")?;
     // The kernel names mounts and the files of loop devices without symbolic links.
     if let Ok(pods) = Path::new(NODE_DIR).join("agent").canonicalize() {
+        for pod in std::fs::read_dir(pods.join("pods")).into_iter().flatten().flatten() {
+            let root = stdx::file::parent(Path::new(CSI_MOUNTS));
+            agent::unmount_exposed_volumes(root, &pod.file_name().to_string_lossy())?;
+        }
         cleanup::unmount(&pods)?;
     }
     if let Ok(volumes) = Path::new(NODE_DIR).join("volumes").canonicalize() {

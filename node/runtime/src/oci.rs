@@ -11,6 +11,7 @@ mod exec;
 mod gvisor;
 mod handlers;
 pub(crate) mod id_mapping;
+mod image_volumes;
 mod images;
 mod monitor;
 mod pause;
@@ -163,7 +164,7 @@ impl Inner {
     fn create_binary_image(&self) {
         let Some(program) = self.config.shim.first() else { return };
         let containers = self.containers.lock();
-        let used = containers.values().map(|entry| entry.container.image_id.clone()).collect();
+        let used = containers.values().flat_map(|one| one.container.image_ids()).cloned().collect();
         drop(containers);
         if let Err(error) = self.images.create_binary_image(Path::new(program), &used) {
             let (image, error) = (image::node_binary::name(), stdx::chain(&error));
@@ -208,7 +209,7 @@ impl Inner {
 pub fn containers_of_image(config: &Config, image: &Image) -> Vec<Container> {
     let entries = fs::read_dir(config.data_dir.join("containers")).into_iter().flatten().flatten();
     let all = entries.filter_map(|entry| read_json(&entry.path().join("container.json")));
-    all.filter(|container: &Container| image.is(&container.image_id)).collect()
+    all.filter(|container: &Container| container.uses(image)).collect()
 }
 
 /// Reads a JSON file; `None` if it is missing or invalid.
@@ -241,6 +242,7 @@ impl Runtime for Oci {
     fn features(&self) -> Features {
         Features {
             self_fencing: true,
+            image_volumes: true,
             strict_groups: true,
             handlers: self.0.handlers.features(),
             ..Features::default()
@@ -415,7 +417,9 @@ impl Containers for Oci {
     async fn writable_layer_usage(&self, id: &str) -> Result<DiskUsage> {
         self.0.entry(id)?;
         let layer = self.0.dir(id).join(rootfs::WRITABLE_LAYER);
-        blocking("the measurement", move || Ok(disk_usage::measure(&layer))).await
+        let volumes = self.0.dir(id).join(image_volumes::DECLARED_DIR);
+        let measure = move || Ok(disk_usage::measure(&layer) + disk_usage::measure(&volumes));
+        blocking("the measurement", measure).await
     }
 
     fn events(&self) -> broadcast::Receiver<Event> {

@@ -1,5 +1,6 @@
 //! Creates a container: overlay mount of its image, OCI spec, shim.
 
+use super::image_volumes;
 use super::rootfs::{MAPPED_LAYERS, mapped_overlay, overlay};
 use super::spec::{self, SpecInput};
 use super::{Inner, new_id, users};
@@ -61,8 +62,9 @@ impl Inner {
             config.stop_signal = signal.unwrap_or_else(|| "SIGTERM".into());
         }
         let cgroup = format!("{}/{id}", self.pod_cgroup(&sandbox.config));
+        let mounted = self.mount_image_volumes(dir, sandbox, &config, &record).await?;
         let spec = SpecInput {
-            config: &config,
+            config: &mounted,
             image: &record.config,
             sandbox,
             namespaces: &self.namespaces(&sandbox.id),
@@ -123,6 +125,29 @@ impl Inner {
             None => overlay(&dir, &rootfs, &lower),
         };
         super::blocking("the mount", mount).await
+    }
+
+    /// Returns a container's settings with bind mounts for the volumes that come from images.
+    async fn mount_image_volumes(
+        &self,
+        dir: &Path,
+        sandbox: &Sandbox,
+        config: &ContainerConfig,
+        record: &image::Record,
+    ) -> Result<ContainerConfig> {
+        let mount = |dir: std::path::PathBuf, lower| async move {
+            self.mount_image(&dir, sandbox, lower).await
+        };
+        let mut config = image_volumes::mount(&self.images, dir, config, mount).await?;
+        let (declared, mut rootfs) = (self.images.declared_volumes(record), dir.join("rootfs"));
+        if sandbox.config.user_namespace.is_some() && !declared.is_empty() {
+            // The copies are mapped like any volume, so they need the owners of the image.
+            let work = dir.join(image_volumes::IMAGES_DIR).join("unmapped");
+            rootfs = work.join("rootfs");
+            overlay(&work, &rootfs, &self.images.lower_dirs(record))?;
+        }
+        image_volumes::add_declared(&declared, dir, &rootfs, &mut config.mounts).await?;
+        Ok(config)
     }
 
     /// Adapts a spec to the sandbox's runtime and user namespace, and writes it with the settings of the shim.
@@ -317,7 +342,9 @@ fn record_create_failure(
 pub(super) fn remove_dir(dir: &Path) {
     // If this fails, so does the removal.
     let _ = mounts::unmount(&dir.join(MAPPED_LAYERS));
-    if let Err(error) = mounts::unmount(&dir.join("rootfs")).and_then(|()| mounts::remove_tree(dir))
+    if let Err(error) = mounts::unmount(&dir.join("rootfs"))
+        .and(image_volumes::unmount(dir))
+        .and_then(|()| mounts::remove_tree(dir))
     {
         tracing::warn!(dir = %dir.display(), %error, "failed to delete a container's directory");
     }
