@@ -28,6 +28,10 @@ pub trait Volumes: Send + Sync {
     fn of_class(&self, class: &str) -> Vec<Arc<PersistentVolume>>;
     fn class(&self, name: &str) -> Option<Arc<StorageClass>>;
     fn drivers(&self, node: &str) -> Option<Arc<CSINode>>;
+    /// Whether a driver has `preventPodSchedulingIfMissing`.
+    fn must_be_on_node(&self, _driver: &str) -> bool {
+        false
+    }
     /// Free storage of a class; `None` unless its driver reports that (`storageCapacity`).
     fn capacities(&self, _class: &StorageClass) -> Option<Vec<Arc<CSIStorageCapacity>>> {
         None
@@ -106,6 +110,11 @@ impl Volumes for FromInformers {
 
     fn drivers(&self, node: &str) -> Option<Arc<CSINode>> {
         self.drivers.get("", node)
+    }
+
+    fn must_be_on_node(&self, driver: &str) -> bool {
+        let settings = self.driver_settings.get("", driver);
+        settings.is_some_and(|one| one.spec.prevent_pod_scheduling_if_missing == Some(true))
     }
 
     fn capacities(&self, class: &StorageClass) -> Option<Vec<Arc<CSIStorageCapacity>>> {

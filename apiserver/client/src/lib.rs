@@ -8,6 +8,7 @@
 //! that loses its master continues at another.
 
 mod client;
+pub mod csi_migration;
 pub mod election;
 mod error;
 pub mod events;

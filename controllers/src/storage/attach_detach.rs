@@ -140,6 +140,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     let mut attachments = ctx.cache::<VolumeAttachment>().list();
     attachments.retain(|one| volume_name(one) == Some(&key.name));
     let volume = ctx.cache::<PersistentVolume>().get("", &key.name);
+    let volume = volume.as_deref().map(client::csi_migration::translate);
     let source = volume.as_ref().and_then(|volume| volume.spec.as_ref()?.csi.as_ref());
     let pods = volume.as_ref().map(|volume| pods_with(&ctx, volume)).unwrap_or_default();
     let needs_attaching = source.is_some_and(|source| {
@@ -261,7 +262,8 @@ async fn report_attached(ctx: &Ctx, key: &Key) -> Result<Action, Error> {
     let attached = of_node(ctx, &key.name).into_iter().filter_map(|one| {
         let status = one.status.as_ref().filter(|status| status.attached)?;
         let volume = volumes.get("", volume_name(&one)?)?;
-        let name = unique_name(volume.spec.as_ref()?.csi.as_ref()?);
+        let name =
+            unique_name(client::csi_migration::translate(&volume).spec.as_ref()?.csi.as_ref()?);
         let metadata = status.attachment_metadata.as_ref();
         let device = metadata.and_then(|metadata| metadata.get("devicePath").cloned());
         Some((name, device.unwrap_or_default()))

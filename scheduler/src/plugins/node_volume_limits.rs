@@ -1,4 +1,5 @@
-//! Rejects nodes to which a storage driver can't attach more volumes.
+//! Rejects nodes to which a storage driver can't attach more volumes, or which lack a driver with
+//! `preventPodSchedulingIfMissing`.
 
 use crate::{
     event::Event,
@@ -19,6 +20,7 @@ fn volumes_of(pod: &PodInfo, volumes: &dyn Volumes) -> HashSet<VolumeId> {
     let of_claim = |name: &str| {
         let claim = volumes.claim(&pod.namespace, name)?;
         if let Some(volume) = volume_name(&claim).and_then(|name| volumes.volume(name)) {
+            let volume = client::csi_migration::translate(&volume);
             let csi = volume.spec.as_ref()?.csi.as_ref()?;
             return Some((csi.driver.clone(), csi.volume_handle.clone()));
         }
@@ -44,6 +46,21 @@ fn fits(wanted: &HashSet<VolumeId>, snapshot: &Snapshot, node: &NodeInfo) -> boo
     })
 }
 
+/// A driver of the volumes that must be on the node, and has not registered there.
+fn missing_driver<'a>(
+    wanted: &'a HashSet<VolumeId>,
+    volumes: &dyn Volumes,
+    node: &str,
+) -> Option<&'a String> {
+    let is_registered = |driver: &String| {
+        volumes
+            .drivers(node)
+            .is_some_and(|all| all.spec.drivers.iter().any(|one| one.name == *driver))
+    };
+    let drivers = wanted.iter().map(|(driver, _)| driver);
+    drivers.filter(|driver| volumes.must_be_on_node(driver) && !is_registered(driver)).min()
+}
+
 impl Plugin for NodeVolumeLimits {
     fn name(&self) -> &'static str {
         "NodeVolumeLimits"
@@ -59,7 +76,11 @@ impl Plugin for NodeVolumeLimits {
         }
         let snapshot = snapshot.clone();
         PreFilter::Check(Box::new(move |node: &NodeInfo| {
-            if fits(&wanted, &snapshot, node) {
+            if let Some(driver) = missing_driver(&wanted, snapshot.volumes, &node.name) {
+                Verdict::Unschedulable(vec![
+                    format!("{driver} CSI driver is not installed on the node").into(),
+                ])
+            } else if fits(&wanted, &snapshot, node) {
                 Verdict::Pass
             } else {
                 Verdict::unschedulable("node(s) exceed max volume count")

@@ -184,7 +184,9 @@ impl Nodes {
             let Some(volume) = self.volume(node, &volume).await? else {
                 continue;
             };
-            let source = volume.pointer("/spec/csi").unwrap_or(&Value::Null);
+            let translated = client::csi_migration::translate_json(&volume);
+            let source =
+                translated.as_ref().unwrap_or(&volume).pointer("/spec/csi").unwrap_or(&Value::Null);
             let is_wanted = NODE_SECRETS.iter().any(|field| {
                 fields::text(&source[*field], "/namespace") == namespace
                     && fields::text(&source[*field], "/name") == name

@@ -40,6 +40,12 @@ pub(crate) async fn find(
     Ok(found)
 }
 
+/// Reads a PersistentVolume, with the CSI driver of an in-tree kind.
+pub(super) async fn read_volume(ctx: &Ctx, name: &str) -> Result<PersistentVolume, client::Error> {
+    let volume = ctx.client.get::<PersistentVolume>("", name).await?;
+    Ok(client::csi_migration::translate(&volume).into_owned())
+}
+
 fn namespace(pod: &Pod) -> &str {
     pod.metadata.namespace.as_deref().unwrap_or_default()
 }
@@ -55,7 +61,7 @@ async fn read_bound_volume(
     let claim = claim
         .map_err(|error| format!("failed to fetch PVC from API server: {}", stdx::chain(&error)))?;
     let name = volume_name(pod, volume, &claim)?;
-    let found = ctx.client.get::<PersistentVolume>("", &name).await;
+    let found = read_volume(ctx, &name).await;
     let found = found.map_err(|error| {
         format!("failed to fetch PV {name} from API server: {}", stdx::chain(&error))
     })?;

@@ -18,7 +18,7 @@ mod published;
 mod resize_status;
 mod volumes_in_use;
 
-use super::{mount, ownership};
+use super::{claim, mount, ownership};
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
 use crate::pod::manager::PodManager;
@@ -77,7 +77,7 @@ pub(crate) async fn republish_persistent(ctx: &Ctx, pod: &Pod) -> Result<bool> {
             continue;
         }
         has_any = true;
-        let volume = ctx.client.get::<PersistentVolume>("", &record.spec_volume_id).await?;
+        let volume = claim::read_volume(ctx, &record.spec_volume_id).await?;
         let (spec, source) = source(&volume)?;
         let claim = spec.claim_ref.as_ref().and_then(|claim| claim.name.as_ref());
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());

@@ -84,7 +84,7 @@ async fn poll_volume(ctx: &Ctx, pod: &Pod, volume: &Volume) -> Result<()> {
     if !mount::is_mounted(&at)? || next_step(ctx, record, &claim).is_none() {
         return Ok(());
     }
-    let found = ctx.client.get::<PersistentVolume>("", &record.spec_volume_id).await?;
+    let found = claim::read_volume(ctx, &record.spec_volume_id).await?;
     let mount = persistent(ctx, pod, &found, (&at, volume::is_read_only(volume))).await?;
     expand(&mount, &found).await
 }
