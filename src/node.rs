@@ -298,6 +298,7 @@ fn agent(
     if !simulated {
         config.images = args.images.config(&args.root_dir)?;
         config.images.identity = Some(args.kubeconfig.clone());
+        config.labels.insert(controllers::METRICS_NODE_LABEL.into(), "true".into());
     }
     config.network = (!simulated).then_some(agent::NetworkConfig {
         cluster_cidr: args.cluster_cidr,

@@ -41,6 +41,7 @@ pub(crate) struct Ctx {
     /// ConfigMaps and Secrets that Pods refer to.
     pub(crate) objects: Arc<WatchedObjects>,
     pub(crate) csi: Drivers,
+    pub(crate) devices: devices::Server,
     pub(crate) lease: NodeLease,
     pub(crate) node_shutdown: NodeShutdown,
     /// Resource usage, for the metrics endpoints.

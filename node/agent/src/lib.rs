@@ -14,6 +14,7 @@
 
 mod config;
 mod ctx;
+mod device_plugins;
 mod error;
 mod events;
 mod eviction;

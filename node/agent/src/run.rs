@@ -148,6 +148,7 @@ impl Local {
         let running = async move {
             tokio::join!(
                 workers.watch_runtime(),
+                crate::device_plugins::run(&ctx.config, &ctx.devices, workers.manager.clone()),
                 cgroups::run(&ctx, &workers.manager),
                 static_pods.run(),
                 Box::pin(crate::node_shutdown::run(&ctx, &workers.manager)),
@@ -236,6 +237,7 @@ async fn context(
         resources: NodeResources::new(&config),
         host_ports: links.ports,
         csi: Drivers::default(),
+        devices: crate::device_plugins::open(&config, shutdown),
         shutdown: shutdown.clone(),
         events,
         objects,

@@ -31,6 +31,8 @@ pub struct Plugin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Added(Plugin),
+    /// A new device plugin, whose name is its resource. Its removal is not reported.
+    DevicePlugin(Plugin),
     /// Name of a driver whose registrar is gone.
     Removed(String),
 }
@@ -63,9 +65,13 @@ impl Directory {
                 continue;
             }
             match tokio::time::timeout(INQUIRY_TIMEOUT, inquire(&socket)).await {
-                Ok(Ok(plugin)) => {
-                    self.known.insert(socket, (made, plugin.as_ref().map(|one| one.name.clone())));
-                    changes.extend(plugin.map(Change::Added));
+                Ok(Ok(change)) => {
+                    let name = match &change {
+                        Some(Change::Added(driver)) => Some(driver.name.clone()),
+                        _ => None,
+                    };
+                    self.known.insert(socket, (made, name));
+                    changes.extend(change);
                 }
                 // Its server may not listen yet: the next scan retries.
                 Ok(Err(error)) => tracing::debug!(%error, "plugin does not answer yet"),
@@ -109,17 +115,22 @@ fn sockets(dir: &Path) -> BTreeMap<PathBuf, SystemTime> {
     found
 }
 
-/// Asks a registrar for its plugin; `None` for plugins that are no drivers, or speak another version.
-async fn inquire(registrar: &Path) -> Result<Option<Plugin>, Error> {
+/// Asks a registrar for its plugin; `None` for plugins of an unknown type or version.
+async fn inquire(registrar: &Path) -> Result<Option<Change>, Error> {
     let mut client = RegistrationClient::new(connect(registrar).await?);
     let info = client.get_info(InfoRequest {}).await?.into_inner();
     let PluginInfo { r#type, name, endpoint, supported_versions } = info;
-    if r#type != CSI_PLUGIN {
+    let is_for_devices =
+        r#type == "DevicePlugin" && supported_versions.iter().any(|one| one == "v1beta1");
+    if r#type != CSI_PLUGIN && !is_for_devices {
         tracing::warn!(plugin = name, kind = r#type, "plugins of this type are not supported");
         return Ok(None);
     }
     let socket = if endpoint.is_empty() { registrar.to_owned() } else { PathBuf::from(endpoint) };
     let plugin = Plugin { name, socket, registrar: registrar.to_owned() };
+    if is_for_devices {
+        return Ok(Some(Change::DevicePlugin(plugin)));
+    }
     if !supported_versions
         .iter()
         .any(|version| version.trim_start_matches('v').starts_with(MAJOR_VERSION))
@@ -130,7 +141,7 @@ async fn inquire(registrar: &Path) -> Result<Option<Plugin>, Error> {
         plugin.notify(Err(why)).await?;
         return Ok(None);
     }
-    Ok(Some(plugin))
+    Ok(Some(Change::Added(plugin)))
 }
 
 #[cfg(test)]

@@ -86,8 +86,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a test's own cluster, in an [isolated](Slot::isolated) slot.
-    pub async fn isolated(options: Options) -> Result<Self> {
+    /// Starts a test's own cluster, in an [isolated](Slot::isolated) slot. It lacks the metrics addon, whose Pod
+    /// would appear in the middle of the test.
+    pub async fn isolated(mut options: Options) -> Result<Self> {
+        options.flags.push("--server-flag=--disable=metrics".into());
         let slot = Slot::isolated(Load::Light).await?;
         let mut cluster = Self::start(options).await?;
         cluster.slot = Some(slot);

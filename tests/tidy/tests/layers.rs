@@ -24,11 +24,13 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("scheduler", &["stdx", "api", "client"]),
     ("cri", &[]),
     ("csi", &["stdx"]),
+    ("devices", &["stdx", "csi"]),
     ("registry", &["stdx"]),
     ("runtime", &["stdx", "cri", "registry"]),
     ("network", &["stdx"]),
     ("proxy", &["stdx", "api", "client"]),
-    ("agent", &["stdx", "api", "client", "csi", "registry", "runtime", "network"]),
+    ("agent", &["stdx", "api", "client", "csi", "devices", "registry", "runtime", "network"]),
+    ("metrics", &["stdx", "api", "client"]),
     ("dns", &["stdx", "api", "client"]),
 ];
 /// Crates that may import any other.

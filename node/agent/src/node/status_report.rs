@@ -54,7 +54,10 @@ impl StatusReporter {
             if let Some(stored) = overwritten {
                 self.conditions.clone_from(stored);
             }
-            let status = self.status().await;
+            let status = crate::device_plugins::with_capacity(
+                &self.ctx.devices.manager,
+                self.status().await,
+            );
             let is_due = overwritten.is_some()
                 || last_report.as_ref().is_none_or(|(last, at)| {
                     at.elapsed() >= profile.report_interval()
@@ -79,6 +82,7 @@ impl StatusReporter {
                 () = self.ctx.resources.pressure_changed.notified() => {}
                 () = self.ctx.node_shutdown.changed() => {}
                 () = self.ctx.csi.volumes_in_use.changed() => {}
+                () = self.ctx.devices.manager.changed() => {}
             }
         }
     }

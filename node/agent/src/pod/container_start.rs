@@ -63,6 +63,9 @@ impl ContainerStart<'_> {
         security_context::verify_non_root(self.pod, self.container, &self.image.user)
             .map_err(invalid)?;
         let mut config = self.config().await.map_err(|error| invalid(error.text()))?;
+        let added =
+            crate::device_plugins::add_to(&self.ctx.devices.manager, self.pod, &mut config).await;
+        added.map_err(|error| invalid(error.text()))?;
         config.pid_target = self.pid_target().map_err(invalid)?;
         config
             .labels

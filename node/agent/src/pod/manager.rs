@@ -154,6 +154,6 @@ fn allocated(state: &State, except_uid: Option<&str>) -> Vec<Arc<Pod>> {
     others.map(|handle| handle.allocated()).collect()
 }
 
-fn has_ended(pod: &Pod) -> bool {
+pub(crate) fn has_ended(pod: &Pod) -> bool {
     matches!(spec::phase(pod), Some("Succeeded" | "Failed"))
 }

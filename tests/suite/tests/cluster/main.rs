@@ -6,6 +6,7 @@
 
 mod autoscaling;
 mod certificates;
+mod controllers;
 mod costly_requests;
 #[cfg(feature = "csi-driver")]
 mod csi;
@@ -18,6 +19,7 @@ mod image_pull;
 mod images;
 mod installation;
 mod linearizable;
+mod metrics_addon;
 mod nodes;
 mod persistent_volumes;
 mod pods;

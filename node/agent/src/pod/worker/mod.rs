@@ -145,7 +145,22 @@ impl Worker {
         shutdown.guard(Box::pin(self.sync_until_gone())).await;
     }
 
+    /// The part of admission that calls device plugins.
+    async fn allocate_devices(&mut self) {
+        if self.state.termination.is_none()
+            && self.runtime_pod.sandbox.is_none()
+            && let Some(Rejection { reason, message }) =
+                crate::device_plugins::admit(&self.ctx.devices.manager, &self.pod).await
+        {
+            self.ctx.events.pod(&self.pod, Type::Warning, &reason, &message);
+            let rejection = Rejection { reason, message: format!("Pod was rejected: {message}") };
+            self.state.is_rejected = true;
+            self.state.terminate(TerminationCause::Rejected(rejection), Instant::now());
+        }
+    }
+
     async fn sync_until_gone(&mut self) {
+        self.allocate_devices().await;
         loop {
             let id = &self.handle.id;
             let span = tracing::info_span!("pod_sync", pod = %id, uid = id.uid);
@@ -370,7 +385,11 @@ impl Worker {
             ips: vec![self.ctx.config.node_ip.to_string()],
             runtime_name: self.ctx.runtime_version.name.clone(),
         };
-        status::status(self.view(), &host)
+        crate::device_plugins::with_health(
+            &self.ctx.devices.manager,
+            &self.handle.id.uid,
+            status::status(self.view(), &host),
+        )
     }
 
     async fn wait(&self, wake_at: Option<Instant>) {

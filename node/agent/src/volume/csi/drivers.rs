@@ -87,6 +87,9 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
                         directory.forget(&plugin);
                     }
                 }
+                Change::DevicePlugin(plugin) => {
+                    crate::device_plugins::register(&ctx.devices, &plugin).await
+                }
                 Change::Removed(name) => {
                     ctx.csi.connected.write().remove(&name);
                     tracing::info!(driver = name, "CSI driver removed");

@@ -1,4 +1,5 @@
 //! Subjects that have only slow tests.
 
+mod device_plugins;
 mod machine_maintenance;
 mod machines;
