@@ -4,6 +4,7 @@
 //! record (`container.json`), the OCI bundle and the files of the shim. The agent loads them when
 //! it starts.
 
+mod cdi;
 mod cleanup;
 pub(crate) mod cli;
 mod create;

@@ -169,6 +169,7 @@ impl Inner {
                 "{name} {version} has no recursive read-only mounts"
             )));
         }
+        spec = super::cdi::apply(spec, config, &self.config.data_dir.join("cdi"))?;
         if runtime.cli.is_gvisor {
             super::gvisor::apply(&mut spec, &sandbox.config, config)?;
         }

@@ -1,7 +1,7 @@
 //! The OCI spec of a container (`config.json`).
 
 pub(super) mod capabilities;
-mod devices;
+pub(super) mod devices;
 mod mounts;
 mod resources;
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// A device node in the OCI format; `None` if `source` is no device.
-pub(super) fn device_object(source: &Path, target: &Path) -> Option<Value> {
+pub(crate) fn device_object(source: &Path, target: &Path) -> Option<Value> {
     let meta = std::fs::metadata(source).ok()?;
     let kind = match meta.file_type() {
         kind if kind.is_char_device() => "c",
