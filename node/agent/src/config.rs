@@ -2,7 +2,9 @@
 
 use crate::Threshold;
 use crate::node_shutdown::config::GracefulShutdown;
+use crate::pod_logs::{self, LogConfig, PodLogs};
 use crate::resource_config::ResourceConfig;
+use crate::sysctls::SysctlPattern;
 use k8s_openapi::api::core::v1::Taint;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;
@@ -153,6 +155,9 @@ pub struct Config {
     pub seccomp_default: bool,
     /// Directory of container logs: `<namespace>_<pod>_<uid>/<container>/<n>.log` below it.
     pub log_dir: PathBuf,
+    /// Directories for log collectors. With them, `log_dir` has only links to the Pods' directories.
+    pub shared_logs: Option<LogConfig>,
+    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// Directory in which the network namespaces of Pods are mounted.
     pub netns_dir: PathBuf,
     /// The pod network. Without one, Pods get addresses from the node's pod CIDR that nothing
@@ -205,6 +210,8 @@ impl Config {
             kubelet_dir: dir.join("kubelet"),
             seccomp_default: false,
             log_dir: dir.join("logs"),
+            shared_logs: None,
+            allowed_unsafe_sysctls: Vec::new(),
             netns_dir: PathBuf::from("/run/trireme").join(name).join("netns"),
             network: None,
             listen: None,
@@ -251,6 +258,10 @@ impl Config {
     }
 
     pub(crate) fn pod_logs(&self, namespace: &str, name: &str, uid: &str) -> PathBuf {
-        self.log_dir.join(format!("{namespace}_{name}_{uid}"))
+        self.logs().dir(&pod_logs::name(namespace, name, uid))
+    }
+
+    pub(crate) fn logs(&self) -> PodLogs<'_> {
+        PodLogs { records: &self.log_dir, shared: self.shared_logs.as_ref() }
     }
 }

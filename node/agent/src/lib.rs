@@ -25,12 +25,14 @@ mod node;
 mod node_shutdown;
 mod orphaned_pods;
 mod pod;
+mod pod_logs;
 mod resource_config;
 mod resource_list;
 mod run;
 mod server;
 mod static_pods;
 mod stats;
+mod sysctls;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -45,7 +47,9 @@ pub use error::{Error, Result};
 pub use images::credentials::of_node as node_credentials;
 pub use node_shutdown::config::GracefulShutdown;
 pub use pod::host_port::{HostPort, HostPorts};
+pub use pod_logs::{LogConfig, remove_pod_logs};
 pub use resource_config::{EvictionConfig, Reservation, ResourceConfig};
 pub use run::{Links, run};
+pub use sysctls::SysctlPattern;
 pub use threshold::{Amount, Signal, Threshold};
 pub use volume::kubelet_dir::unmount_exposed_volumes;

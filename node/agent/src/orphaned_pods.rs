@@ -34,7 +34,9 @@ pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<Strin
 pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager, keep: impl Fn(&str) -> bool) {
     // Pods may start at any time, so directories are listed before Pods, and both before any wait.
     let mut leftovers = if ctx.config.create_files { directories(&ctx) } else { Vec::new() };
+    let mut logs = ctx.config.logs().recorded();
     let (orphans, mut uids) = (pods.take_unclaimed(keep), &pods.uids() | &pods.unclaimed_uids());
+    logs.retain(|(_, uid)| !uids.contains(uid));
     // An orphan keeps its address and volumes until its containers have stopped.
     uids.extend(orphans.keys().cloned());
     leftovers.retain(|uid| !uids.contains(uid));
@@ -59,6 +61,16 @@ pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager, keep: impl Fn(&str)
         }
     }
     while tasks.join_next().await.is_some() {}
+    // The manifest of a static Pod may have come back, and an orphan may have failed to stop.
+    let Ok(left) = list(&*ctx.runtime).await else { return };
+    for (name, uid) in logs {
+        if pods.get(&uid).is_none()
+            && !left.contains_key(&uid)
+            && let Err(error) = ctx.config.logs().remove(&name)
+        {
+            tracing::warn!(uid, %error, "logs of orphaned pod not removed");
+        }
+    }
 }
 
 async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()> {

@@ -189,6 +189,7 @@ async fn run_registered(
     let pods = informers.selected::<Pod>(Selection { fields, ..Selection::default() });
     let fields = format!("metadata.name={}", ctx.config.name);
     let own_node = informers.selected(Selection { fields, ..Selection::default() });
+    workers.manager.node.get_or_init(|| Informer::<Node>::clone(&own_node));
     tokio::join!(
         ctx.lease.run(&ctx.config, &ctx.client, &*ctx.runtime),
         reporter.run(&own_node),
@@ -267,6 +268,7 @@ async fn bind_server(config: &Config) -> Result<BoundServer> {
 async fn serve(server: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<PodWorkers>) {
     let Some(bound) = server else { return };
     let server = Server {
+        config: Arc::new(ctx.config.clone()),
         pods: workers.clone(),
         access: Arc::new(Access::new(ctx.client.clone(), &node.name, ctx.config.server_access)),
         node: Arc::new(node),

@@ -16,6 +16,13 @@ use std::collections::BTreeMap;
 
 /// Maximum number of images in a status, as upstream.
 const MAX_IMAGES: usize = 50;
+/// Sorted names of upstream's `nodedeclaredfeatures` that the agent has.
+const DECLARED_FEATURES: [&str; 4] = [
+    "ExtendWebSocketsToKubelet",
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
 
 /// Resources of the machine, and those that the settings add or replace.
 pub(crate) fn capacity(config: &Config, machine: Machine) -> ResourceList {
@@ -107,6 +114,7 @@ pub(crate) fn status(
         daemon_endpoints: Some(NodeDaemonEndpoints { kubelet_endpoint: port }),
         images: Some(image_list(images)).filter(|images| !images.is_empty()),
         node_info: Some(info.clone()),
+        declared_features: Some(DECLARED_FEATURES.map(String::from).into()),
         ..NodeStatus::default()
     }
 }

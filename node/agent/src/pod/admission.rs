@@ -8,22 +8,6 @@ use runtime::{AppArmor, apparmor};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Sysctls that are namespaced and cannot affect other Pods: upstream's safe set.
-const SAFE_SYSCTLS: [&str; 12] = [
-    "kernel.shm_rmid_forced",
-    "net.ipv4.ip_local_port_range",
-    "net.ipv4.ip_local_reserved_ports",
-    "net.ipv4.ip_unprivileged_port_start",
-    "net.ipv4.ping_group_range",
-    "net.ipv4.tcp_fin_timeout",
-    "net.ipv4.tcp_keepalive_intvl",
-    "net.ipv4.tcp_keepalive_probes",
-    "net.ipv4.tcp_keepalive_time",
-    "net.ipv4.tcp_rmem",
-    "net.ipv4.tcp_syncookies",
-    "net.ipv4.tcp_wmem",
-];
-
 /// Resources of the node that Pods can have.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeCapacity {
@@ -42,7 +26,6 @@ pub(crate) struct Rejection {
 pub(crate) fn check(pod: &Pod, others: &[Arc<Pod>], capacity: &NodeCapacity) -> Option<Rejection> {
     exceeds_free_resources(pod, others, capacity)
         .or_else(|| conflicting_host_port(pod, others))
-        .or_else(|| forbidden_sysctl(pod))
         .or_else(|| unenforceable_apparmor(pod, apparmor::is_enabled))
         .or_else(|| invalid_name(pod))
 }
@@ -92,26 +75,49 @@ pub(crate) fn exceeds_free_resources(
     others: &[Arc<Pod>],
     capacity: &NodeCapacity,
 ) -> Option<Rejection> {
-    let reject = |name: &str, requested: i64, used: i64, capacity: i64| {
-        let message = format!(
-            "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, \
-             capacity: {capacity}"
-        );
-        Some(Rejection { reason: format!("OutOf{name}"), message })
-    };
-    let used = i64::try_from(others.len()).unwrap_or(i64::MAX);
-    if used >= i64::from(capacity.max_pods) {
-        return reject("pods", 1, used, i64::from(capacity.max_pods));
-    }
-    for (name, unit) in [("cpu", 1), ("memory", 1000), ("ephemeral-storage", 1000)] {
-        let requested = request_millis(pod, name);
-        let Some(allocatable) = milli_value_of(Some(&capacity.allocatable), name) else { continue };
-        let used: i64 = others.iter().map(|other| request_millis(other, name)).sum();
-        if requested > 0 && used + requested > allocatable {
-            return reject(name, requested / unit, used / unit, allocatable / unit);
-        }
-    }
-    None
+    let Shortage { name, requested, used, allocatable } =
+        shortages(pod, others, capacity).into_iter().next()?;
+    let message = format!(
+        "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, \
+         capacity: {allocatable}"
+    );
+    Some(Rejection { reason: format!("OutOf{name}"), message })
+}
+
+/// A resource of which a Pod requests more than is free, in the unit of [`request`].
+pub(super) struct Shortage<'a> {
+    pub(super) name: &'a str,
+    pub(super) requested: i64,
+    pub(super) used: i64,
+    pub(super) allocatable: i64,
+}
+
+pub(super) fn shortages<'a>(
+    pod: &Pod,
+    others: &[Arc<Pod>],
+    capacity: &'a NodeCapacity,
+) -> Vec<Shortage<'a>> {
+    let first = ["pods", "cpu", "memory"];
+    let rest = capacity.allocatable.keys().map(String::as_str).filter(|name| !first.contains(name));
+    let all = first.into_iter().chain(rest).filter_map(|name| {
+        let requested = Some(request(pod, name)).filter(|amount| *amount > 0)?;
+        let allocatable = match name {
+            "pods" => i64::from(capacity.max_pods),
+            _ => in_unit(name, milli_value_of(Some(&capacity.allocatable), name)?),
+        };
+        let used = others.iter().map(|other| request(other, name)).fold(0, i64::saturating_add);
+        (requested > allocatable - used).then_some(Shortage { name, requested, used, allocatable })
+    });
+    all.collect()
+}
+
+/// A Pod's request: thousandths for CPU, whole units otherwise.
+pub(super) fn request(pod: &Pod, name: &str) -> i64 {
+    if name == "pods" { 1 } else { in_unit(name, request_millis(pod, name)) }
+}
+
+fn in_unit(name: &str, millis: i64) -> i64 {
+    if name == "cpu" { millis } else { millis / 1000 }
 }
 
 /// A Pod's request in thousandths: its containers and sidecars together, or the largest init
@@ -178,27 +184,6 @@ fn host_ports(pod: &Pod) -> Vec<HostPort> {
     ports.filter_map(host_port).collect()
 }
 
-/// Rejects a Pod that sets a sysctl outside the safe set, or one of a namespace that it shares with
-/// the node.
-fn forbidden_sysctl(pod: &Pod) -> Option<Rejection> {
-    let spec = pod.spec.as_ref()?;
-    let sysctls = spec.security_context.as_ref()?.sysctls.as_ref()?;
-    sysctls.iter().find_map(|sysctl| {
-        let name = sysctl.name.replace('/', ".");
-        let problem = if !SAFE_SYSCTLS.contains(&name.as_str()) {
-            "not allowlisted"
-        } else if name.starts_with("net.") && spec.host_network == Some(true) {
-            "not allowed with host net enabled"
-        } else if name.starts_with("kernel.shm") && spec.host_ipc == Some(true) {
-            "not allowed with host ipc enabled"
-        } else {
-            return None;
-        };
-        let message = format!("forbidden sysctl: \"{name}\" {problem}");
-        Some(Rejection { reason: "SysctlForbidden".into(), message })
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -251,22 +236,6 @@ mod tests {
         assert_eq!(check(on("10.0.0.1", "TCP"), &[on("10.0.0.2", "TCP")]), None);
         assert_eq!(check(on("", "UDP"), &[on("", "TCP")]), None);
         assert_eq!(check(on("", "TCP"), &[on("10.0.0.2", "TCP")]).unwrap().0, "NodePorts");
-    }
-
-    #[test]
-    fn only_safe_sysctls_of_own_namespaces_are_admitted() {
-        let with = |name: &str, host_network: bool| {
-            let sysctls = json!([{"name": name, "value": "1"}]);
-            let spec = json!({"containers": [], "hostNetwork": host_network,
-                "securityContext": {"sysctls": sysctls}});
-            check(spec, &[])
-        };
-        assert_eq!(with("net.ipv4.tcp_syncookies", false), None);
-        let (reason, message) = with("kernel.msgmax", false).unwrap();
-        assert_eq!(reason, "SysctlForbidden");
-        assert_eq!(message, "forbidden sysctl: \"kernel.msgmax\" not allowlisted");
-        let (_, message) = with("net.ipv4.tcp_syncookies", true).unwrap();
-        assert!(message.ends_with("not allowed with host net enabled"));
     }
 
     #[test]

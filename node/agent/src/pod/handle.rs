@@ -23,6 +23,8 @@ pub(crate) enum ProbeType {
 /// Result of a task that runs beside the worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TaskResult {
+    /// A critical Pod needs the resources of this one.
+    Preempted,
     /// A probe of a container has reached its success or failure threshold.
     Probe {
         container_id: String,
@@ -75,6 +77,7 @@ struct State {
     allocated: Arc<Pod>,
     is_deleted: bool,
     is_finished: bool,
+    holds_resources: bool,
     objects_changed: bool,
     status_lost: bool,
     /// Bounded by the tasks of a Pod: each has one result on its way at most.
@@ -106,6 +109,7 @@ impl PodHandle {
                 pod,
                 is_deleted: false,
                 is_finished: false,
+                holds_resources: true,
                 objects_changed: false,
                 status_lost: false,
                 results: Vec::new(),
@@ -186,6 +190,15 @@ impl PodHandle {
 
     pub(crate) fn is_deleted(&self) -> bool {
         self.state.lock().is_deleted
+    }
+
+    /// Whether admission counts the Pod's requests. Its stored phase comes later, and never for a static Pod.
+    pub(crate) fn holds_resources(&self) -> bool {
+        self.state.lock().holds_resources
+    }
+
+    pub(crate) fn release_resources(&self) {
+        self.state.lock().holds_resources = false;
     }
 
     /// Whether the worker has ended.

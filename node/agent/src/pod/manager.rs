@@ -8,12 +8,14 @@ use super::spec;
 use super::worker_state::ResizePending;
 use crate::eviction;
 use crate::node::conditions::Pressure;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 pub(crate) struct PodManager {
+    /// This node alone, once it is registered.
+    pub(crate) node: std::sync::OnceLock<client::Informer<Node>>,
     capacity: NodeCapacity,
     state: Mutex<State>,
 }
@@ -34,11 +36,17 @@ pub(crate) struct NewPod {
     /// Sandboxes and containers that an earlier agent has started for it.
     pub(crate) runtime_pod: RuntimePod,
     pub(crate) rejection: Option<Rejection>,
+    /// Pods that must end before this one starts.
+    pub(crate) victims: Vec<Arc<PodHandle>>,
 }
 
 impl PodManager {
     pub(crate) fn new(capacity: NodeCapacity, unclaimed: HashMap<String, RuntimePod>) -> Self {
-        Self { capacity, state: Mutex::new(State { unclaimed, ..State::default() }) }
+        Self {
+            capacity,
+            node: std::sync::OnceLock::new(),
+            state: Mutex::new(State { unclaimed, ..State::default() }),
+        }
     }
 
     /// Adds a Pod, or updates it to this version; returns it if it is new.
@@ -60,10 +68,19 @@ impl PodManager {
                     .or_else(|| admission::check(&pod, &allocated(&state, None), &self.capacity))
             })
             .flatten();
+        let victims = rejection.as_ref().and_then(|_| {
+            super::preemption::victims(&pod, &allocated(&state, None), &self.capacity)
+        });
+        let victims: Vec<_> = victims
+            .iter()
+            .flatten()
+            .filter_map(|one| state.pods.get(&spec::id(one).uid).cloned())
+            .collect();
+        let rejection = rejection.filter(|_| victims.is_empty());
         let handle = PodHandle::new(pod);
         handle.set_runtime_pod(Arc::new(runtime_pod.clone()));
         state.pods.insert(uid, handle.clone());
-        Some(NewPod { handle, runtime_pod, rejection })
+        Some(NewPod { handle, runtime_pod, rejection, victims })
     }
 
     /// Allocates the desired resources of a running Pod, or returns why the node cannot.
@@ -151,7 +168,7 @@ fn active(state: &State) -> impl Iterator<Item = &Arc<PodHandle>> {
 /// Active Pods with their allocated resources, except one.
 fn allocated(state: &State, except_uid: Option<&str>) -> Vec<Arc<Pod>> {
     let others = active(state).filter(|handle| Some(handle.id.uid.as_str()) != except_uid);
-    others.map(|handle| handle.allocated()).collect()
+    others.filter(|handle| handle.holds_resources()).map(|handle| handle.allocated()).collect()
 }
 
 pub(crate) fn has_ended(pod: &Pod) -> bool {

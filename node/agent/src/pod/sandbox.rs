@@ -73,7 +73,9 @@ fn config(ctx: &Ctx, id: &PodId, pod: &Pod) -> SandboxConfig {
         ipc: mode(spec.and_then(|spec| spec.host_ipc)),
         pid: mode(spec.and_then(|spec| spec.host_pid)),
         share_processes: spec.and_then(|spec| spec.share_process_namespace).unwrap_or(false),
-        sysctls: sysctls.map(|one| (one.name.clone(), one.value.clone())).collect(),
+        sysctls: sysctls
+            .map(|one| (crate::sysctls::normalize(&one.name), one.value.clone()))
+            .collect(),
         cgroup: qos::cgroup(pod),
         resources: runtime::Resources {
             pids: ctx.config.resources.pod_max_pids.unwrap_or(0),

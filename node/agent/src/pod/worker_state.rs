@@ -101,6 +101,8 @@ pub(crate) enum TerminationCause {
     ObjectGone,
     /// The node has not admitted the Pod.
     Rejected(Rejection),
+    /// A critical Pod needs its resources.
+    Preempted,
     /// `activeDeadlineSeconds` are over.
     DeadlineExceeded,
     /// The machine shuts down.
@@ -117,6 +119,7 @@ impl TerminationCause {
     /// Message of the condition `DisruptionTarget`, if the node and not the Pod is the cause.
     pub(crate) fn disruption(&self) -> Option<&str> {
         match self {
+            Self::Preempted => Some("Pod was preempted by Kubelet to accommodate a critical pod."),
             Self::Evicted { message, is_disruption: true } => Some(message),
             Self::NodeShutdown => Some(NODE_SHUTDOWN_MESSAGE),
             _ => None,
@@ -129,6 +132,7 @@ impl TerminationCause {
             Self::Deleted | Self::ObjectGone => None,
             Self::Rejected(rejection) => Some((&rejection.reason, &rejection.message)),
             Self::NodeShutdown => Some(("Terminated", NODE_SHUTDOWN_MESSAGE)),
+            Self::Preempted => Some(("Preempting", "Preempted in order to admit critical pod")),
             Self::DeadlineExceeded => Some((
                 "DeadlineExceeded",
                 "Pod was active on the node longer than the specified deadline",

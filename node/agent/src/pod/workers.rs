@@ -66,7 +66,7 @@ impl PodWorkers {
         if spec::is_mirror(&pod) {
             return;
         }
-        let Some(NewPod { handle, runtime_pod, mut rejection }) =
+        let Some(NewPod { handle, victims, runtime_pod, mut rejection }) =
             self.manager.set(pod, self.ctx.resources.pressure())
         else {
             return;
@@ -79,7 +79,7 @@ impl PodWorkers {
         }
         let (ctx, manager) = (self.ctx.clone(), self.manager.clone());
         let worker = Worker::new(ctx, handle, manager, runtime_pod, rejection);
-        stdx::task::spawn("pod-worker", worker.run());
+        stdx::task::spawn("pod-worker", worker.run(victims));
     }
 
     /// Wakes workers when their containers start or exit.
@@ -118,6 +118,14 @@ impl PodSource for PodWorkers {
         let runtime_pod = handle.runtime_pod();
         let mut instances = runtime_pod.instances(name);
         let (latest, previous) = (instances.next(), instances.next());
+        let status = pod
+            .status
+            .as_ref()
+            .and_then(|status| super::worker_state::container_statuses(status).remove(name));
+        let waiting_reason = status.and_then(|status| status.state?.waiting?.reason);
+        // While a container waits for its restart, the instance that has just exited is its last state.
+        let previous =
+            latest.filter(|one| waiting_reason.is_some() && !is_running(one)).or(previous);
         let log = |instance: &runtime::Container| {
             let path = instance.config.log_path.clone();
             let attempt = instance.config.attempt;
@@ -135,6 +143,7 @@ impl PodSource for PodWorkers {
             log_path: latest.map(log),
             previous_log_path: previous.map(log),
             is_running: latest.is_some_and(is_running),
+            waiting_reason,
         })
     }
 

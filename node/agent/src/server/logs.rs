@@ -36,7 +36,12 @@ pub(super) fn serve(
         let text = if is_previous {
             format!("previous terminated container {container:?} in pod {pod:?} not found")
         } else {
-            format!("container {container:?} in pod {pod:?} is waiting to start: ContainerCreating")
+            let reason = match target.waiting_reason.as_deref() {
+                Some("ErrImagePull") => "image can't be pulled",
+                Some("ImagePullBackOff") => "trying and failing to pull image",
+                reason => reason.unwrap_or("ContainerCreating"),
+            };
+            format!("container {container:?} in pod {pod:?} is waiting to start: {reason}")
         };
         return plain(400, &text);
     };
@@ -73,9 +78,9 @@ fn query(request: &Request) -> Result<Query, String> {
     let since_seconds = number("sinceSeconds")?;
     let since = match request.get("sinceTime").filter(|text| !text.is_empty()) {
         Some(text) => Some(text.parse::<Timestamp>().map_err(|_| format!("sinceTime: {text:?}"))?),
-        None => {
-            since_seconds.map(|seconds| Timestamp::now() - jiff::SignedDuration::from_secs(seconds))
-        }
+        None => since_seconds.and_then(|seconds| {
+            Timestamp::now().checked_sub(jiff::SignedDuration::from_secs(seconds)).ok()
+        }),
     };
     Ok(Query {
         follow: request.flag("follow"),

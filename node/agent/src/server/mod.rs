@@ -5,8 +5,10 @@
 pub(crate) mod access;
 mod blobs;
 mod channels;
+mod configz;
 mod exec;
 mod logs;
+mod node_logs;
 mod port_channels;
 mod port_forward;
 mod request;
@@ -46,6 +48,8 @@ pub(crate) struct ContainerTarget {
     /// Log of the previous instance.
     pub(crate) previous_log_path: Option<PathBuf>,
     pub(crate) is_running: bool,
+    /// Reason in the status of a container that waits.
+    pub(crate) waiting_reason: Option<String>,
 }
 
 /// The Pods of this node, as the server needs them.
@@ -59,6 +63,7 @@ pub(crate) trait PodSource: Send + Sync + 'static {
 
 #[derive(Clone)]
 pub(crate) struct Server {
+    pub(crate) config: Arc<crate::config::Config>,
     pub(crate) pods: Arc<dyn PodSource>,
     pub(crate) node: Arc<NodeView>,
     pub(crate) usage: Arc<NodeUsage>,
@@ -111,6 +116,9 @@ impl Server {
                 Ok(text) => json(text),
                 Err(error) => plain(500, &error.to_string()),
             },
+            ["runningpods"] => self.running_pods().await,
+            ["configz"] => json(configz::encode(&self.config).to_string()),
+            ["logs", ref file @ ..] => node_logs::serve(&self.config, file).await,
             ["volumes", name] if is_trusted => {
                 volumes::serve(&request, name, self.provisioner.clone()).await
             }
@@ -142,6 +150,28 @@ impl Server {
             }
             _ => plain(404, "404 page not found"),
         }
+    }
+
+    /// Serves the Pods that run according to the runtime, whether or not the API server has them.
+    async fn running_pods(&self) -> Response<Body> {
+        let listed =
+            tokio::try_join!(self.runtime.list_pod_sandboxes(), self.runtime.list_containers());
+        let (sandboxes, mut containers) = match listed {
+            Ok(listed) => listed,
+            Err(error) => return plain(500, &stdx::chain(&error)),
+        };
+        containers.retain(|one| one.state == runtime::ContainerState::Running);
+        let items = sandboxes.iter().filter(|sandbox| sandbox.ready).map(|sandbox| {
+            let own = containers.iter().filter(|one| one.sandbox == sandbox.id);
+            let own: Vec<_> = own
+                .map(|one| serde_json::json!({"name": one.config.name, "image": one.image}))
+                .collect();
+            let runtime::SandboxConfig { name, namespace, uid, .. } = &sandbox.config;
+            let metadata = serde_json::json!({"name": name, "namespace": namespace, "uid": uid});
+            serde_json::json!({"metadata": metadata, "spec": {"containers": own}})
+        });
+        let items: Vec<_> = items.collect();
+        json(serde_json::json!({"apiVersion": "v1", "kind": "PodList", "items": items}).to_string())
     }
 
     /// Serves `/metrics` and the paths below it.

@@ -1,9 +1,12 @@
 //! An agent with the simulated runtime and an in-memory API server, in virtual time.
 
+mod admission;
+mod logs;
 mod node;
 mod node_shutdown;
 mod pods;
 mod resize;
+mod restarts;
 mod self_fencing;
 mod storage;
 mod without_masters;

@@ -11,6 +11,8 @@
 //! └──────────────────────────────────────────────────────────────────────────────┘
 //! ```
 
+mod admission;
+mod logs;
 mod node_shutdown;
 mod steps;
 
@@ -103,6 +105,7 @@ impl Worker {
         state.is_rejected =
             rejection.is_some() || (runtime_pod.sandbox.is_none() && was_rejected(&pod));
         if let Some(rejection) = rejection {
+            handle.release_resources();
             state.terminate(TerminationCause::Rejected(rejection), now);
         }
         if runtime_pod.is_sandbox_ready() {
@@ -140,9 +143,9 @@ impl Worker {
     }
 
     /// Runs until the Pod is gone or the agent shuts down.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, victims: Vec<Arc<PodHandle>>) {
         let shutdown = self.ctx.shutdown.clone();
-        shutdown.guard(Box::pin(self.sync_until_gone())).await;
+        shutdown.guard(Box::pin(self.sync_until_gone(victims))).await;
     }
 
     /// The part of admission that calls device plugins.
@@ -159,7 +162,9 @@ impl Worker {
         }
     }
 
-    async fn sync_until_gone(&mut self) {
+    async fn sync_until_gone(&mut self, victims: Vec<Arc<PodHandle>>) {
+        Box::pin(self.admit(victims)).await;
+        self.link_logs();
         self.allocate_devices().await;
         loop {
             let id = &self.handle.id;
@@ -275,6 +280,7 @@ impl Worker {
             TaskResult::PreStopHook { container_id } => {
                 self.state.pre_stop_hooks.insert(container_id, true);
             }
+            TaskResult::Preempted => self.preempt(),
             TaskResult::ContainerStopped { container_id } => {
                 self.state.stopping.remove(&container_id);
             }
@@ -369,6 +375,9 @@ impl Worker {
 
     /// Publishes what the worker has seen: to the rest of the agent and to the API server.
     fn report(&self, plan: &Plan) {
+        if self.runtime_pod.running().next().is_none() && self.is_ending() {
+            self.handle.release_resources();
+        }
         self.handle.set_runtime_pod(Arc::new(self.runtime_pod.clone()));
         self.ctx.resources.pods_changed.notify_one();
         let termination = self.state.termination.as_ref();

@@ -25,6 +25,7 @@ impl Worker {
             Step::RemoveSandbox { id } => {
                 self.ctx.runtime.remove_pod_sandbox(&id).await?;
                 self.runtime_pod.old_sandboxes.retain(|sandbox| sandbox.id != id);
+                // Their logs stay: collectors may not have read the lines before a reboot.
                 self.runtime_pod.containers.retain(|container| container.sandbox != id);
             }
             Step::StartContainer { kind, name, attempt } => {
@@ -45,7 +46,7 @@ impl Worker {
             }
             Step::RemoveContainer { id } => {
                 self.ctx.runtime.remove_container(&id).await?;
-                self.runtime_pod.containers.retain(|container| container.id != id);
+                self.forget_containers(|container| container.id == id);
             }
             Step::ActuateResources => self.actuate_resources().await,
             Step::Release => self.release().await?,
@@ -55,6 +56,7 @@ impl Worker {
 
     /// Creates volumes, network and sandbox. After a failure, the plan tries again later.
     async fn create_sandbox(&mut self, attempt: u32) {
+        self.create_log_dir();
         let (ctx, handle, pod) = (&self.ctx, &self.handle, &self.pod);
         let volumes = async {
             if ctx.config.create_files {
@@ -151,6 +153,7 @@ impl Worker {
                 }
                 self.run_post_start_hook(kind, &container, &started);
                 self.runtime_pod.containers.push(started);
+                self.link_logs();
             }
             Err(error) => self.start_failed(kind, name, attempt, error),
         }
@@ -384,15 +387,5 @@ impl Worker {
         }
         self.remove_logs().await;
         self.manager.worker_finished(&self.handle);
-    }
-
-    async fn remove_logs(&self) {
-        let id = &self.handle.id;
-        let logs = self.ctx.config.pod_logs(&id.namespace, &id.name, &id.uid);
-        if let Err(error) = tokio::fs::remove_dir_all(&logs).await
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
-            tracing::warn!(pod = %id, %error, "container logs not removed");
-        }
     }
 }
