@@ -5,6 +5,7 @@ pub(crate) mod certificates;
 pub(crate) mod container_runtime;
 mod oci_runtime;
 pub(crate) mod registration;
+mod resources;
 mod shutdown;
 
 use anyhow::{Context, Result, bail};
@@ -101,9 +102,8 @@ pub(crate) struct Args {
     /// Maximum number of Pods on this node.
     #[arg(long, default_value_t = 110)]
     max_pods: u32,
-    /// Eviction threshold for disk pressure: nodefs.available<N% or nodefs.available<QUANTITY.
-    #[arg(long, default_value = "nodefs.available<10%")]
-    eviction_hard: agent::Threshold,
+    #[command(flatten)]
+    resources: resources::ResourceArgs,
     /// Accept requests without certificate or token on the agent's port, as user system:anonymous.
     #[arg(long, default_value_t = false, action = clap::ArgAction::Set, value_name = "BOOL")]
     anonymous_auth: bool,
@@ -183,6 +183,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                     .to_string_lossy()
                     .into(),
             };
+            crate::process_setup::protect_from_oom_killer();
             close_to_other_users(&args.root_dir)?;
             let runtime = runtime_config(&name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
             args.container_runtime.record(&args.root_dir, runtime).await?;
@@ -288,7 +289,7 @@ fn agent(
     args.registration.apply(&mut config)?;
     config.seccomp_default = args.oci.seccomp_default;
     config.max_pods = args.max_pods;
-    config.eviction_hard = args.eviction_hard;
+    config.resources = args.resources.config((!simulated).then(|| args.cgroup_parent.clone()))?;
     let manifests = args.pod_manifest_path.clone();
     let manifests = manifests.unwrap_or_else(|| args.root_dir.join("manifests"));
     std::fs::create_dir_all(&manifests)

@@ -47,6 +47,17 @@ pub(crate) fn apply(flags: &ProcessFlags) -> Result<()> {
     Ok(())
 }
 
+/// Makes the kernel kill any container before this process and its children, such as shims, with the kubelet's
+/// `oom_score_adj`. A value that the service manager has set stays.
+pub(crate) fn protect_from_oom_killer() {
+    const FILE: &str = "/proc/self/oom_score_adj";
+    if std::fs::read_to_string(FILE).is_ok_and(|score| score.trim() == "0")
+        && let Err(error) = std::fs::write(FILE, "-999")
+    {
+        tracing::info!(%error, "oom_score_adj not lowered; that needs CAP_SYS_RESOURCE");
+    }
+}
+
 /// Notifies systemd that the service is ready; does nothing without systemd.
 pub(crate) fn notify_ready() {
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {

@@ -59,6 +59,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "--components must include store and apiserver; the others have their own commands: trireme --help"
         );
     }
+    crate::process_setup::protect_from_oom_killer();
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
     let elected = Shutdown::new();
     let mut tasks = Vec::new();

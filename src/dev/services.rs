@@ -150,7 +150,8 @@ fn node_flags(dir: &Dir, cluster: &Cluster, host: &Host) -> Vec<String> {
         flag("cert-dir", home.join("pki").display()),
         flag("container-runtime", &cluster.runtime),
         // Disks of workstations are often nearly full, so a percentage would be too strict.
-        flag("eviction-hard", "nodefs.available<100Mi"),
+        flag("eviction-hard", "nodefs.available<100Mi,nodefs.inodesFree<1000"),
+        flag("eviction-pressure-transition-period", "30s"),
         // Imported images could not be pulled again.
         flag("image-gc-high-threshold", 100),
     ]

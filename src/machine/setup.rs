@@ -148,6 +148,10 @@ impl Machine {
         if bootstrap.exists() {
             own["bootstrap-kubeconfig"] = json!(bootstrap);
         }
+        if self.pki().join("apiserver.crt").exists() {
+            let memory = nix::sys::sysinfo::sysinfo().map_or(0, |info| info.ram_total());
+            own["kube-reserved"] = json!(master_reservation(memory));
+        }
         let mut flags = merge(own, settings.node_flags());
         flags.extend(self.node_flags.clone());
         self.services.start(Service::Node, flags)
@@ -246,4 +250,9 @@ pub(crate) fn is_ready(node: &Node) -> bool {
         .into_iter()
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// `--kube-reserved` of a node beside a master. Larger machines tend to have larger clusters.
+fn master_reservation(memory_bytes: u64) -> String {
+    format!("cpu=100m,memory={}Mi,pid=1000", ((memory_bytes >> 20) / 8).clamp(192, 2048))
 }

@@ -30,7 +30,12 @@ async fn registry(cluster: &Cluster, name: &str, rules: Rules) -> Result<(Regist
 }
 
 /// Lets a node pull images of `host` from a registry without TLS.
-fn allow_registry(cluster: &Cluster, node: &str, host: &str, registry: SocketAddr) -> Result<()> {
+pub(crate) fn allow_registry(
+    cluster: &Cluster,
+    node: &str,
+    host: &str,
+    registry: SocketAddr,
+) -> Result<()> {
     let dir = cluster.dir().join(node).join("data/certs.d").join(host);
     std::fs::create_dir_all(&dir)?;
     Ok(std::fs::write(dir.join("hosts.toml"), format!("server = \"http://{registry}\"\n"))?)

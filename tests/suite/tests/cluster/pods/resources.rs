@@ -43,6 +43,45 @@ async fn limits_and_qos_class_set_cgroups_and_oom_score() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn qos_classes_have_weights_and_pod_level_limits_follow_a_resize() -> Result<()> {
+    require!(Containers, KUBECTL);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("pod-level").await?;
+    let resources = |cpu: &str, memory: &str| {
+        json!({"requests": {"cpu": "100m", "memory": "16Mi"},
+            "limits": {"cpu": cpu, "memory": memory}})
+    };
+    let limit = json!({"resourceFieldRef": {"resource": "limits.memory"}});
+    let fields = json!({"env": [{"name": "LIMIT", "valueFrom": limit}],
+        "resizePolicy": [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}],
+        "volumeMounts": [{"name": "host", "mountPath": "/host", "readOnly": true}]});
+    let spec = json!({"resources": resources("200m", "32Mi"),
+        "containers": [with(shell(SLEEP), fields)],
+        "volumes": [{"name": "host", "hostPath": {"path": "/sys/fs/cgroup"}}]});
+    ns.pod("p", spec).await?;
+    ns.until_ready("p").await;
+    let larger = resources("400m", "64Mi");
+    let patch = json!({"spec": {"resources": larger}}).to_string();
+    ns.kubectl.stdout(&["patch", "pod", "p", "--subresource=resize", "-p", &patch]).await?;
+    let pod = ns.until("p", "it is resized", |pod| pod["status"]["resources"] == larger).await;
+    assert_eq!(container_status(&pod, "c")["restartCount"], 1);
+    let own = "echo $LIMIT; cd /sys/fs/cgroup; cat memory.max || cat memory/memory.limit_in_bytes";
+    assert_eq!(ns.exec("p", own).await?.trim(), "67108864\n67108864");
+    let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
+    let weights = format!(
+        "cd /host/cpu || cd /host; cd trireme/*/*/burstable/pod{uid}; \
+         for dir in ../../besteffort . ..; do cat $dir/cpu.shares || cat $dir/cpu.weight; done"
+    );
+    suite::wait::until("BestEffort weighs least, and Burstable as much as its Pods", || async {
+        let found = ns.exec("p", &weights).await.unwrap_or_default();
+        let found: Vec<u64> = found.lines().filter_map(|line| line.parse().ok()).collect();
+        matches!(found[..], [..=2, own, class] if own <= class)
+    })
+    .await;
+    cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn exceeding_the_memory_limit_is_reported_as_oom_killed() -> Result<()> {
     require!(Containers, KUBECTL);
     let cluster = CLUSTER.acquire().await?;

@@ -3,3 +3,4 @@
 mod device_plugins;
 mod machine_maintenance;
 mod machines;
+mod node_pressure;
