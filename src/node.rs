@@ -3,6 +3,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod container_runtime;
+mod logs;
 mod oci_runtime;
 pub(crate) mod registration;
 mod resources;
@@ -45,7 +46,7 @@ pub(crate) struct Args {
     /// HTTPS port of the agent.
     #[arg(long, default_value_t = AGENT_PORT)]
     port: u16,
-    /// Directory of images, containers, volumes and logs.
+    /// Directory of images, containers and volumes.
     #[arg(long, default_value = NODE_DIR, value_name = "DIR")]
     root_dir: PathBuf,
     /// Directory in which CSI drivers register and mount volumes.
@@ -118,6 +119,11 @@ pub(crate) struct Args {
     authorization_webhook_cache_unauthorized_ttl: Duration,
     #[command(flatten)]
     images: image::NodeArgs,
+    #[command(flatten)]
+    logs: logs::LogArgs,
+    /// Sysctls that Pods may set besides the safe ones: names, or prefixes that end in `*`.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    allowed_unsafe_sysctls: Vec<agent::SysctlPattern>,
     #[command(flatten)]
     oci: oci_runtime::OciArgs,
     #[command(flatten)]
@@ -265,7 +271,8 @@ fn agent(
 ) -> Result<JoinHandle<Result<()>>> {
     let client = Client::from_kubeconfig(&args.kubeconfig)
         .with_context(|| format!("kubeconfig {}", args.kubeconfig.display()))?;
-    let runtime = runtime_config(name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
+    let mut runtime = runtime_config(name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
+    let logs = args.logs.config(&mut runtime)?;
     let runtime = args.oci.apply(&args.container_runtime.runtime, runtime)?;
     let runtime = args.container_runtime.open(runtime)?;
     let simulated = args.container_runtime.runtime == "simulated";
@@ -296,6 +303,8 @@ fn agent(
         .with_context(|| format!("creating {}", manifests.display()))?;
     config.manifests = Some(manifests);
     config.create_files = !simulated;
+    config.shared_logs = (!simulated).then_some(logs);
+    config.allowed_unsafe_sysctls.clone_from(&args.allowed_unsafe_sysctls);
     if !simulated {
         config.images = args.images.config(&args.root_dir)?;
         config.images.identity = Some(args.kubeconfig.clone());

@@ -144,6 +144,7 @@ fn node_flags(dir: &Dir, cluster: &Cluster, host: &Host) -> Vec<String> {
         flag("port", host.port),
         flag("root-dir", home.join("data").display()),
         flag("kubelet-dir", home.join("kubelet").display()),
+        flag("node-log-dir", home.join("data/log").display()),
         flag("run-dir", dir.run_dir().display()),
         flag("cgroup-parent", format!("{}/{}", dir.cgroup(), host.name)),
         flag("kubeconfig", home.join("kubelet.conf").display()),

@@ -112,6 +112,10 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     network::clear().await.context("removing the Pod network")?;
     proxy::cleanup(proxy::TABLE).context("removing the nftables rules of Services")?;
     kept.retain(|path| path.symlink_metadata().is_ok());
+    let logs = Path::new(NODE_DIR).join("logs");
+    if !kept.iter().any(|kept| logs.starts_with(kept) || kept.starts_with(&logs)) {
+        agent::remove_pod_logs(&logs).context("removing the logs of Pods")?;
+    }
     note_data_elsewhere()?;
     // The configuration goes last: after an interruption it still says what to keep.
     for dir in [&files::state(), Path::new(LOG_DIR), Path::new(RUN_DIR), Path::new(CONFIG_DIR)] {

@@ -9,6 +9,7 @@ mod logs;
 mod metrics;
 mod probes;
 mod resources;
+mod restart_rules;
 mod security;
 mod static_pods;
 mod variables;
