@@ -42,6 +42,7 @@ mod fence;
 mod kind;
 mod kinds;
 mod managers;
+mod pod_fields;
 mod strategy;
 
 mod aggregation;

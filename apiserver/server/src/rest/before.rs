@@ -271,6 +271,11 @@ pub(crate) async fn validate(
             _ => Vec::new(),
         };
         advice.into_iter().for_each(|warning| call.warn(warning));
+        if *ctx.subresource != Subresource::Status {
+            let unapplied =
+                crate::pod_fields::warnings(call.kind.strategy.rules().pod_spec, new, old);
+            unapplied.into_iter().for_each(|warning| call.warn(warning));
+        }
         return Ok(());
     }
     super::empty_lists::show(call, &mut errors);
