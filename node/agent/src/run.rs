@@ -235,7 +235,7 @@ async fn context(
         usage: Arc::new(NodeUsage::new(runtime.clone())),
         allocatable: object::allocatable(&config, &capacity),
         min_oom_score_adj: machine::min_oom_score_adj(),
-        resources: NodeResources::new(&config),
+        resources: NodeResources::new(&config, &runtime),
         host_ports: links.ports,
         csi: Drivers::default(),
         devices: crate::device_plugins::open(&config, shutdown),

@@ -118,6 +118,7 @@ impl Runtime for Cri {
         let info = self.engine.last_info();
         Features {
             owns_network: true,
+            systemd_slices: info.as_ref().is_some_and(|info| info.cgroups.uses_systemd()),
             strict_groups: info
                 .as_ref()
                 .is_some_and(|info| info.features.supplemental_groups_policy),
@@ -261,6 +262,10 @@ impl Containers for Cri {
 impl Images for Cri {
     async fn image_usage(&self) -> Result<DiskUsage> {
         Ok(disk_usage(&self.images.file_system().await?))
+    }
+
+    async fn image_dir(&self) -> Option<std::path::PathBuf> {
+        Some(self.images.file_system().await.ok()?.fs_id?.mountpoint.into())
     }
 
     async fn import_image(&self, archive: &Path) -> Result<Vec<Image>> {

@@ -175,6 +175,7 @@ impl Runtime for Docker {
         };
         Features {
             strict_groups: true,
+            systemd_slices: api.cgroups.uses_systemd(),
             handlers: names.map(handler).collect(),
             ..Features::default()
         }

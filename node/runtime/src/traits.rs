@@ -20,6 +20,8 @@ pub struct Features {
     pub owns_network: bool,
     /// Whether [`crate::Mount::image`] is supported.
     pub image_volumes: bool,
+    /// Whether the cgroups of pods are slices, whose limits systemd sets.
+    pub systemd_slices: bool,
     /// Whether [`crate::RunAs::strict_groups`] is supported.
     pub strict_groups: bool,
     /// Handlers for RuntimeClasses, as far as the driver knows them. The default one has an empty name.

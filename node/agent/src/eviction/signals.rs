@@ -53,9 +53,10 @@ pub(super) fn observe(config: &Config, node: &NodeResources, images: Option<&Pat
         seen.add(Signal::Pids, most.saturating_sub(used), most);
     }
     if let Some(pods) = node.pods.as_ref().filter(|_| config.resources.enforces_allocatable) {
+        let path = pods.path("");
         for (signal, used, limit) in [
-            (Signal::Memory, pods.hierarchy.working_set(&pods.path), pods.limit.memory_bytes),
-            (Signal::Pids, pods.hierarchy.threads(&pods.path), pods.limit.pids),
+            (Signal::Memory, pods.hierarchy.working_set(&path), pods.limit.memory_bytes),
+            (Signal::Pids, pods.hierarchy.threads(&path), pods.limit.pids),
         ] {
             let limit = u64::try_from(limit).unwrap_or(0);
             seen.add(signal, limit.saturating_sub(used), limit);

@@ -30,10 +30,15 @@ pub(crate) async fn run(ctx: &Ctx, manager: &PodManager) {
     let (mut written, mut refresh_at) = (None, Instant::now());
     let mut last_result = None;
     loop {
-        let shares = burstable_shares(manager);
-        if written != Some(shares) || refresh_at <= Instant::now() {
-            (written, refresh_at) = (Some(shares), Instant::now() + REFRESH_INTERVAL);
-            let result = write(pods, shares, &ctx.config.resources.reserved_cgroups);
+        let (shares, is_slice) = (burstable_shares(manager), pods.is_slice());
+        if refresh_at <= Instant::now() {
+            refresh_at = Instant::now() + REFRESH_INTERVAL;
+            // systemd keeps the settings of slices.
+            written = written.filter(|_| is_slice && last_result == Some(Ok(())));
+        }
+        if written != Some((shares, is_slice)) {
+            written = Some((shares, is_slice));
+            let result = write(pods, shares, &ctx.config.resources.reserved_cgroups).await;
             match &result {
                 Ok(()) => failures.succeeded(),
                 Err(error) => failures.failed(error),
@@ -73,44 +78,49 @@ fn burstable_shares(manager: &PodManager) -> u64 {
 }
 
 /// Writes all settings; returns the first error.
-fn write(
+async fn write(
     pods: &PodsCgroup,
     burstable_shares: u64,
     reserved: &[(String, Reservation)],
 ) -> Result<(), String> {
     let (hierarchy, mut results) = (&pods.hierarchy, Vec::new());
+    let all = pods.path("");
+    // The root takes no limits.
+    if !all.is_empty() {
+        let (resources, is_complete) = limits(hierarchy, &all, pods.limit);
+        results.push(pods.apply(&all, &resources).await.and(is_complete));
+    }
     for (class, shares) in [(BURSTABLE_CGROUP, burstable_shares), (BEST_EFFORT_CGROUP, 0)] {
-        let group = format!("{}/{class}", pods.path);
-        let cpu_shares = shares.max(qos::cpu_shares(0));
-        let weight = Resources { cpu_shares, ..Resources::default() };
-        let created = hierarchy.create_group(&group);
-        let set = created.and_then(|()| hierarchy.set_limits(&group, &weight));
-        results.push(set.map_err(|error| format!("cgroup {group}: {error}")));
+        let weight =
+            Resources { cpu_shares: shares.max(qos::cpu_shares(0)), ..Resources::default() };
+        results.push(pods.apply(&pods.path(class), &weight).await);
     }
-    if !pods.path.is_empty() {
-        results.push(limit(hierarchy, &pods.path, pods.limit));
+    for (group, amounts) in reserved {
+        if !hierarchy.exists(group) {
+            results.push(Err(format!("cgroup {group} does not exist")));
+        }
+        let (resources, is_complete) = limits(hierarchy, group, *amounts);
+        let set = hierarchy.set_limits(group, &resources);
+        results.push(set.map_err(|error| format!("cgroup {group}: {error}")).and(is_complete));
     }
-    results.extend(reserved.iter().map(|(group, amounts)| limit(hierarchy, group, *amounts)));
     results.into_iter().collect()
 }
 
-/// Limits an existing cgroup. A memory limit below the working set would make the kernel kill
-/// processes, so it waits for evictions.
-fn limit(hierarchy: &Hierarchy, group: &str, amounts: Reservation) -> Result<(), String> {
-    if !hierarchy.exists(group) {
-        return Err(format!("cgroup {group} does not exist"));
-    }
+/// The limits that a cgroup can get now, and an error if they are not all. A memory limit below the
+/// working set would make the kernel kill processes, so it waits for evictions.
+fn limits(
+    hierarchy: &Hierarchy,
+    group: &str,
+    amounts: Reservation,
+) -> (Resources, Result<(), String>) {
     let Reservation { milli_cpus, memory_bytes, pids, .. } = amounts;
-    let fits = memory_bytes == 0 || hierarchy.working_set(group) <= memory_bytes.unsigned_abs();
-    let resources = Resources {
-        cpu_shares: if milli_cpus > 0 { qos::cpu_shares(milli_cpus) } else { 0 },
-        memory_bytes: if fits { memory_bytes } else { 0 },
-        pids,
-        ..Resources::default()
-    };
-    hierarchy.set_limits(group, &resources).map_err(|error| format!("cgroup {group}: {error}"))?;
-    if !fits {
-        return Err(format!("cgroup {group} uses more than {memory_bytes} bytes of memory"));
+    let cpu_shares = if milli_cpus > 0 { qos::cpu_shares(milli_cpus) } else { 0 };
+    let resources = Resources { cpu_shares, pids, ..Resources::default() };
+    if memory_bytes > 0 && hierarchy.working_set(group) > memory_bytes.unsigned_abs() {
+        return (
+            resources,
+            Err(format!("cgroup {group} uses more than {memory_bytes} bytes of memory")),
+        );
     }
-    Ok(())
+    (Resources { memory_bytes, ..resources }, Ok(()))
 }

@@ -7,7 +7,9 @@ use crate::config::Config;
 use crate::resource_config::Reservation;
 use parking_lot::Mutex;
 use runtime::cgroup::Hierarchy;
-use runtime::{Sandbox, Stats};
+use runtime::engine::cgroups::{apply_slice, slice_path};
+use runtime::{Resources, Runtime, Sandbox, Stats};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 pub(crate) struct NodeResources {
@@ -24,18 +26,41 @@ pub(crate) struct NodeResources {
 /// The cgroup of all Pods.
 pub(crate) struct PodsCgroup {
     pub(crate) hierarchy: Hierarchy,
-    /// Empty for the root, which takes no limits.
-    pub(crate) path: String,
+    parent: String,
+    runtime: Arc<dyn Runtime>,
     pub(crate) limit: Reservation,
 }
 
+impl PodsCgroup {
+    /// Path of a group below this one, or of this one for an empty name. The root's path is empty.
+    pub(crate) fn path(&self, below: &str) -> String {
+        let path = format!("{}/{below}", self.parent);
+        if self.is_slice() { slice_path(&path) } else { path.trim_end_matches('/').to_owned() }
+    }
+
+    pub(crate) fn is_slice(&self) -> bool {
+        self.runtime.features().systemd_slices
+    }
+
+    /// Creates the group at a path if it is missing, and sets its limits.
+    pub(crate) async fn apply(&self, path: &str, resources: &Resources) -> Result<(), String> {
+        if self.is_slice() {
+            return apply_slice(path, resources).await.map_err(|error| stdx::chain(&error));
+        }
+        let created = self.hierarchy.create_group(path);
+        let set = created.and_then(|()| self.hierarchy.set_limits(path, resources));
+        set.map_err(|error| format!("cgroup {path}: {error}"))
+    }
+}
+
 impl NodeResources {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &Config, runtime: &Arc<dyn Runtime>) -> Self {
         let machine = machine::resources(&config.data_dir);
         let pods = config.resources.cgroup_parent.as_ref().and_then(|path| {
             Some(PodsCgroup {
                 hierarchy: Hierarchy::detect().ok()?,
-                path: path.trim_end_matches('/').to_owned(),
+                runtime: runtime.clone(),
+                parent: path.trim_end_matches('/').to_owned(),
                 limit: allocatable::pods_limit(&config.resources, &machine),
             })
         });
@@ -55,9 +80,9 @@ impl NodeResources {
         }
     }
 
-    /// Current usage of a Pod's cgroup, which is at the same path with every runtime.
+    /// Current usage of a Pod's cgroup. Needs no response of the runtime.
     pub(crate) fn pod_stats(&self, sandbox: &Sandbox) -> Option<Stats> {
         let pods = self.pods.as_ref()?;
-        Some(pods.hierarchy.stats(&format!("{}/{}", pods.path, sandbox.config.cgroup)))
+        Some(pods.hierarchy.stats(&pods.path(&sandbox.config.cgroup)))
     }
 }

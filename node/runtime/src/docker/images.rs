@@ -96,6 +96,10 @@ impl Images for Docker {
         })
     }
 
+    async fn image_dir(&self) -> Option<std::path::PathBuf> {
+        self.0.engine.api().await.ok()?.root.clone()
+    }
+
     async fn import_image(&self, archive: &Path) -> Result<Vec<Image>> {
         let before = self.list_images().await?;
         let converted = convert(&self.0.config, archive).await?;

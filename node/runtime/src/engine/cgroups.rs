@@ -37,6 +37,10 @@ impl PodCgroups {
         })
     }
 
+    pub fn uses_systemd(&self) -> bool {
+        self.uses_systemd
+    }
+
     pub fn is_v2(&self) -> bool {
         matches!(self.hierarchy, cgroup::Hierarchy::V2(_))
     }
@@ -63,10 +67,7 @@ impl PodCgroups {
     pub async fn apply(&self, sandbox: &SandboxConfig, resources: &Resources) -> Result<()> {
         let path = self.path(sandbox);
         if self.uses_systemd {
-            let mut command = Command::new("systemctl");
-            command.args(["set-property", "--runtime", unit(&path)]);
-            super::run(command.args(slice_properties(resources))).await?;
-            return super::run(Command::new("systemctl").args(["start", unit(&path)])).await;
+            return apply_slice(&path, resources).await;
         }
         self.hierarchy.create(&path, resources).doing(|| format!("create cgroup {path}"))
     }
@@ -130,12 +131,20 @@ fn unit(path: &str) -> &str {
 }
 
 /// The name of a slice contains those of its ancestors, separated by dashes.
-fn slice_path(path: &str) -> String {
+pub fn slice_path(path: &str) -> String {
     let parts = path.split('/').filter(|part| !part.is_empty());
     let parts: Vec<String> = parts.map(|part| part.replace('-', "_")).collect();
     let slices: Vec<String> =
         (1..=parts.len()).map(|depth| format!("/{}.slice", parts[..depth].join("-"))).collect();
     slices.concat()
+}
+
+/// Sets the limits of the slice at this path, and starts it.
+pub async fn apply_slice(path: &str, resources: &Resources) -> Result<()> {
+    let mut command = Command::new("systemctl");
+    command.args(["set-property", "--runtime", unit(path)]);
+    super::run(command.args(slice_properties(resources))).await?;
+    super::run(Command::new("systemctl").args(["start", unit(path)])).await
 }
 
 /// Limits as properties of a unit. An empty value is systemd's default.

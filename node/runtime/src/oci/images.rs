@@ -13,6 +13,10 @@ impl Images for Oci {
         blocking("the measurement", move || Ok(disk_usage::measure(&images))).await
     }
 
+    async fn image_dir(&self) -> Option<std::path::PathBuf> {
+        Some(self.0.config.images())
+    }
+
     async fn import_image(&self, archive: &Path) -> Result<Vec<Image>> {
         let (images, archive) = (self.0.images.clone(), archive.to_owned());
         blocking("the import", move || images.import(&archive)).await
