@@ -11,6 +11,7 @@ mod fake_nodes;
 mod figures;
 mod images;
 mod node_loss;
+mod pods;
 mod scale;
 mod scheduler;
 mod startup;
@@ -21,7 +22,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 13] = [
+const BENCHES: [(&str, &str); 14] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -29,6 +30,7 @@ const BENCHES: [(&str, &str); 13] = [
         "node-loss",
         "processor time of the controllers when 300 of 1,000 nodes are lost with 9,000 pods",
     ),
+    ("pods", "start of Pods, memory and idle time of a node, compared with kubelet and containerd"),
     ("images", "pull and unpack an image, compared with containerd"),
     ("api", "processor time and memory of the API server, compared with kube-apiserver and etcd"),
     ("lists", "lists of up to 150,000 Pods, compared with kube-apiserver and etcd"),
@@ -73,6 +75,7 @@ async fn main() -> Result<()> {
             "lists" => api::run_lists().await?,
             "scheduler" => scheduler::run().await?,
             "scale" => scale::run().await?,
+            "pods" => pods::run().await?,
             "images" => images::run().await?,
             "node-loss" => node_loss::run().await?,
             "open-loop" => store::open_loop::run().await?,

@@ -15,6 +15,8 @@ use crate::{Load, Slot, until_some};
 
 /// Script that runs as process 1 of a machine.
 const SCRIPT: &str = include_str!("machine.sh");
+/// Shell code that creates a machine's cgroup. In cgroup v1, a cpuset takes no process until it has processors.
+const CREATE_CGROUP: &str = "mkdir -p $at; cp $root/cpuset.cpus $root/cpuset.mems $at; ";
 
 /// Network and files of the machines; dropping it removes them.
 pub struct Site {
@@ -105,7 +107,7 @@ impl Site {
         let start = format!(
             "{}exec nsenter --net=/run/netns/{netns} unshare --mount --uts --ipc --pid --cgroup --fork --kill-child \
              bash {}/machine.sh {} {name}",
-            in_cgroup(&netns, "mkdir -p $at; "),
+            in_cgroup(&netns, CREATE_CGROUP),
             self.dir.display(),
             dir.display()
         );
@@ -180,6 +182,13 @@ impl Machine {
     /// Simulates power loss: kills all processes at once.
     pub fn kill(&self) -> Result<()> {
         Ok(kill(self.init, Signal::SIGKILL)?)
+    }
+
+    /// Kills all processes and waits until they are gone.
+    pub async fn shut_off(mut self) -> Result<()> {
+        self.kill()?;
+        self.unshare.wait().await?;
+        Ok(())
     }
 
     /// Connects or disconnects the network.
