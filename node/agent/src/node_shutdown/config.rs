@@ -1,13 +1,11 @@
 //! Settings of graceful node shutdown.
 
 use super::inhibitor::{Inhibitor, Logind};
-use crate::pod::spec;
+use crate::pod::spec::{self, CRITICAL_PRIORITY};
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-const CRITICAL_PRIORITY: i32 = 2_000_000_000;
 
 /// Grace periods of Pods when the machine shuts down.
 #[derive(Clone, Debug)]
