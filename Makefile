@@ -17,7 +17,7 @@ CARGO_TEST := cargo test --locked -p trireme
 RUNNER := python3 scripts/runner
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package
+.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients conformance differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package
 
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -71,6 +71,8 @@ faults: setup ## Check linearizability of the store under fault injection (SEEDS
 	@SEEDS=$(or $(SEEDS),1) RUST_TEST_NOCAPTURE=1 $(RUNNER) suite --only '$(addsuffix $(subst -,_,$(ONLY)),linearizable:: linearizable::slow::)'
 clients: build ## Run third-party clients against a three-member store (ONLY=etcdctl, etcd_client, patroni, …)
 	tests/clients/run.py $(ONLY)
+conformance: setup-dev build ## Run Kubernetes' own tests (SUITE=conformance, failover or node; ONLY=name)
+	tests/clients/run.py conformance --suite '$(SUITE)' --filter '$(ONLY)'
 differ: build ## Compare generated API requests with a real kube-apiserver (SEEDS=n FROM=seed ONLY=resource)
 	tests/oracles/build.sh etcd kube-apiserver >/dev/null
 	tests/differ/run.py compare $(BIN) --shrink 20 --seeds $(or $(SEEDS),2000) --from $(or $(FROM),0) $(if $(ONLY),--only $(ONLY))

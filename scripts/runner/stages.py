@@ -56,7 +56,8 @@ def suite(tests: Selection) -> Result:
 
 
 def oracles(_: Selection) -> Result:
-    return check("oracles", ROOT / "tests/oracles/build.sh", "etcd", "kube-apiserver", "kubectl", needs="go")
+    programs = ["etcd", "kube-apiserver", "kubectl", "sample-device-plugin"]
+    return check("oracles", ROOT / "tests/oracles/build.sh", *programs, needs="go")
 
 
 def seeds(tests: Selection) -> Result:

@@ -1,152 +1,153 @@
-"""Kubernetes' conformance tests on three masters and two nodes with containers.
+"""Kubernetes' end-to-end tests, unmodified, on three masters and two nodes with containers.
 
-The results go to docs/reference/conformance.md.
-`conformance/tests.tsv` lists the tests with their classes. `--filter 'A0|A1'` selects classes, and any other text a
-part of the names. `--continue` keeps the results of earlier runs and runs only tests that have not passed.
+Each suite gets a new cluster. The results of single tests are kept in `conformance/SUITE.json` of the cache.
 """
+
 import collections
+import hashlib
+import itertools
 import json
 import os
 import re
-import shutil
 import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
 
 import conformance_images
-from cluster import Cluster
+import conformance_registry
+import members
+from cluster import Cluster, missing_programs
 from run import Context
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-MODULE = os.path.join(HERE, 'conformance')
-PAGE = os.path.join(os.path.dirname(os.path.dirname(HERE)), 'docs', 'reference', 'conformance.md')
-# Heading from which on the page is generated.
-RESULTS = '## Results\n'
-VERSION = 'v1.37.2'
-# Conformance tests of this version in total.
-TOTAL = 462
-CLASSES = {
-    'A0': 'API server only',
-    'A0k': 'API server and `kubectl`',
-    'A1': 'API server and controllers',
-    'K': 'Pods, whose containers only have to start',
-    'R': 'the work of containers: networks, volumes, probes, webhooks in Pods …',
+
+@dataclass(frozen=True)
+class Suite:
+    # Ginkgo's expression of the labels of its tests.
+    labels: str
+    kills_masters: bool = False
+
+
+SUITES = {
+    "conformance": Suite("Conformance"),
+    "failover": Suite("Conformance", kills_masters=True),
+    "node": Suite("NodeConformance && !Conformance"),
 }
+ORACLES = Path(os.environ.get("ORACLES") or Path.home() / ".cache/trireme-oracles")
+PROGRAMS = ORACLES / "bin"
 FLAGS = [
-    # Expired continue tokens are tested: with the default, they last for ten minutes.
-    '--server-flag=--auto-compaction-retention=1m',
-    # Images that were garbage collected can't be pulled.
-    '--node-flag=--image-gc-high-threshold=100',
+    # The timeouts of an installed cluster.
+    "--profile=upstream",
+    # A test waits for a continue token to expire, which takes ten minutes by default.
+    "--server-flag=--auto-compaction-retention=1m",
 ]
-PROGRAMS = ['github.com/onsi/ginkgo/v2/ginkgo', 'k8s.io/kubernetes/cmd/kubectl',
-            'k8s.io/kubernetes/test/images/agnhost']
+# Seconds between kills and between lines of progress, and for which a master stays dead.
+INTERVAL = 30
+DOWNTIME = 10
+# Errors of a client whose own connection ended with a master. The tests repeat no write, exec or plain watch.
+BROKEN_CONNECTION = re.compile(r"EOF|connection reset by peer|client connection lost|broken pipe|close 1006|Watch closed")
 
 
-def path(cache: str, name: str) -> str:
-    """Path of a program, the images or the results."""
-    return os.path.join(cache, 'conformance', name)
+def images(cache: str) -> Path:
+    """Directory of the images, which changes with their recipe."""
+    recipe = hashlib.sha256(Path(conformance_images.__file__).read_bytes()).hexdigest()
+    return Path(cache, "conformance", f"images-{recipe[:8]}")
 
 
 def prepare(cache: str) -> str | None:
     """Builds the tests, kubectl and the images; returns what is missing."""
-    for program in ('go', 'cc', 'mmdebstrap', 'busybox'):
-        if not shutil.which(program):
-            return program
-    if os.geteuid() != 0:
-        return 'root'
-    os.makedirs(path(cache, ''), exist_ok=True)
-    major, minor, _ = VERSION.lstrip('v').split('.')
-    variables = [f'-X k8s.io/{package}/version.{variable}' for package in ('component-base', 'client-go/pkg')
-                 for variable in (f'gitVersion={VERSION}', f'gitMajor={major}', f'gitMinor={minor}')]
-    flags = ['-ldflags', ' '.join(['-s', '-w', *variables])]
-    # The tests mostly wait, and compile much faster without optimisation.
-    flags += ['-gcflags=k8s.io/kubernetes/test/...=-N -l -dwarf=false']
-    tests = ['go', 'test', '-c', '-vet=off', *flags, '-o', path(cache, 'e2e.test'), 'k8s.io/kubernetes/test/e2e']
-    subprocess.run(tests, cwd=MODULE, check=True)
-    for package in PROGRAMS:
-        program = path(cache, os.path.basename(package))
-        subprocess.run(['go', 'build', *flags, '-o', program, package], cwd=MODULE, check=True)
-    if not os.path.exists(path(cache, 'images.tar')):
-        sources = subprocess.run(['go', 'list', '-m', '-f', '{{.Dir}}', 'k8s.io/kubernetes'], cwd=MODULE, text=True,
-                                 stdout=subprocess.PIPE, check=True).stdout.strip()
-        conformance_images.build(sources, path(cache, 'agnhost'), path(cache, 'images.tar'))
+    if missing := missing_programs("go", "cc") or members.install({"mmdebstrap": "mmdebstrap"}):
+        return missing
+    print("==> building Kubernetes' tests and their images (a first build takes several minutes)", flush=True)
+    build = Path(__file__).parent / "../oracles/build.sh"
+    subprocess.run([build, "etcd", "kubectl", "e2e"], stdout=subprocess.DEVNULL, check=True)
+    if not (images(cache) / conformance_images.INDEX).exists():
+        locate = ["go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes"]
+        sources = Path(subprocess.check_output(locate, cwd=ORACLES / "kube", text=True).strip())
+        references = subprocess.check_output([PROGRAMS / "e2e.test", "--list-images"], text=True).split()
+        conformance_images.build(sources, PROGRAMS, references, images(cache))
     return None
 
 
-def listed() -> dict[str, str]:
-    """Class of each test."""
-    with open(os.path.join(MODULE, 'tests.tsv'), encoding='utf-8') as file:
-        rows = (line.rstrip('\n').split('\t') for line in file)
-        return {name: group for group, name in rows}
-
-
-def select(tests: dict[str, str], text: str) -> list[str]:
-    """Names of the tests of some classes, or whose names contain a text; `|` separates several."""
-    parts = text.split('|')
-    return [name for name, group in tests.items()
-            if any(part == group if part in CLASSES else part in name for part in parts)]
-
-
 def run(context: Context) -> tuple[int, int]:
-    """Runs the selected tests and writes the page; returns how many passed and failed."""
-    tests, results = listed(), {}
-    if context.arguments.keep and os.path.exists(path(context.cache, 'results.json')):
-        with open(path(context.cache, 'results.json'), encoding='utf-8') as file:
-            results = json.load(file)
-    selected = [name for name in select(tests, context.arguments.filter) if results.get(name) != 'passed']
+    """Runs the selected suites; returns how many tests passed and failed."""
+    names = context.arguments.suite.split(",") if context.arguments.suite else SUITES
+    if unknown := set(names) - set(SUITES):
+        raise ValueError(f"no suite {unknown.pop()}; there are {', '.join(SUITES)}")
+    counts: collections.Counter[str] = collections.Counter()
+    for name in names:
+        directory = Path(context.directory, name)
+        directory.mkdir()
+        counts += run_suite(Context(context.binary, str(directory), context.cache, context.arguments), name)
+    return counts["passed"], counts.total() - counts["passed"] - counts["disconnected"]
+
+
+def run_suite(context: Context, name: str) -> collections.Counter[str]:
+    suite, record = SUITES[name], Path(context.cache, "conformance", f"{name}.json")
+    results = json.loads(record.read_text()) if context.arguments.keep and record.exists() else {}
+    selection = [f"--label-filter={suite.labels}"]
+    selection += [f"--focus={re.escape(part)}" for part in context.arguments.filter.split("|") if part]
+    selection += [f"--skip={re.escape(test)}$" for test, result in results.items() if result == "passed"]
+    # The report of a run doesn't tell tests that were left out from those that it never reached.
+    start(context, ["--dry-run", *selection], []).wait()
+    selected = [test for test, spec in read_report(context).items() if spec["State"] == "passed"]
     if not selected:
-        raise ValueError('no test is selected')
-    with Cluster(context, images=[path(context.cache, 'images.tar')], nodes=2, flags=FLAGS) as cluster:
-        found = run_tests(context, cluster.environment['KUBECONFIG'], selected)
-    results.update(found)
-    with open(path(context.cache, 'results.json'), 'w', encoding='utf-8') as file:
-        json.dump(results, file, indent=1, sort_keys=True)
-    version = subprocess.check_output(['trireme', '--version'], executable=context.binary, text=True).strip()
-    write_page(tests, results, version + (', with results kept from earlier runs' if context.arguments.keep else ''))
-    count = collections.Counter(found.values())
-    return count['passed'], len(selected) - count['passed']
+        return collections.Counter()
+    print(f"==> {name}: {len(selected)} tests; their output: {context.directory}/output.txt", flush=True)
+    with Cluster(context, nodes=2, flags=FLAGS) as cluster:
+        conformance_registry.serve(images(context.cache), Path(cluster.directory))
+        limits = [f"--procs={context.arguments.processes}", f"--timeout={context.arguments.minutes}m"]
+        tests = start(context, [*limits, *selection], [f"--kubeconfig={cluster.environment['KUBECONFIG']}"])
+        follow(context, tests, cluster, suite)
+    specs = read_report(context)
+    found = {test: judge(test, specs.get(test, {}), suite) for test in selected}
+    record.write_text(json.dumps(results | found, indent=1, sort_keys=True))
+    counts = collections.Counter(found.values())
+    print(f"==> {name}: of {len(selected)} tests,", ", ".join(f"{n} {result}" for result, n in counts.most_common()))
+    return counts
 
 
-def run_tests(context: Context, kubeconfig: str, names: list[str]) -> dict[str, str]:
-    """Runs tests; returns the result of each that ended."""
-    report = os.path.join(context.directory, 'report.json')
-    focus = '|'.join(re.escape(name) for name in names)
-    command = [path(context.cache, 'ginkgo'), f'--procs={context.arguments.processes}', '--no-color',
-               f'--focus=({focus})$',
-               f'--timeout={context.arguments.minutes}m', f'--json-report={os.path.basename(report)}',
-               f'--output-dir={context.directory}', path(context.cache, 'e2e.test'), '--',
-               f'--kubeconfig={kubeconfig}', f'--kubectl-path={path(context.cache, "kubectl")}', '--provider=skeleton',
-               '--num-nodes=2', f'--e2e-output-dir={context.directory}']
-    with open(os.path.join(context.directory, 'output.txt'), 'w', encoding='utf-8') as output:
-        subprocess.run(command, cwd=context.directory, stdout=output, stderr=subprocess.STDOUT)
-    with open(report, encoding='utf-8') as file:
-        specs = [spec for suite in json.load(file) for spec in suite['SpecReports'] or []]
-    found = {}
-    for spec in specs:
-        name = ' '.join([*(spec['ContainerHierarchyTexts'] or []), spec['LeafNodeText']])
-        # `--minutes` ends the tests that run at that time.
-        is_cut = spec['State'] == 'timedout' and 'suite timeout' in spec['Failure']['Message']
-        if name in names and spec['State'] in ('passed', 'failed', 'panicked', 'timedout') and not is_cut:
-            found[name] = 'passed' if spec['State'] == 'passed' else 'failed'
-            if spec['State'] != 'passed':
-                print(f'{spec["State"]}: {name}\n    {spec["Failure"]["Message"]}\n', flush=True)
-    return found
+def start(context: Context, options: list[str], test_options: list[str]) -> subprocess.Popen:
+    directory = Path(context.directory)
+    (directory / "report.json").unlink(missing_ok=True)
+    command = [PROGRAMS / "ginkgo", "--no-color", "--silence-skips", "--json-report=report.json", *options]
+    command += [f"--output-dir={directory}", PROGRAMS / "e2e.test", "--", "--provider=skeleton", "--num-nodes=2"]
+    command += [f"--kubectl-path={PROGRAMS / 'kubectl'}", f"--e2e-output-dir={directory}", *test_options]
+    environment = {**os.environ, "KUBECACHEDIR": str(directory / "kubectl-cache")}
+    with open(directory / "output.txt", "wb") as output:
+        return subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=subprocess.STDOUT)
 
 
-def write_page(tests: dict[str, str], results: dict[str, str], version: str) -> None:
-    """Replaces the results on the page."""
-    with open(PAGE, encoding='utf-8') as file:
-        introduction = file.read().partition(RESULTS)[0]
-    passed, failed = (sum(results.get(name) == result for name in tests) for result in ('passed', 'failed'))
-    lines = [
-        introduction + RESULTS,
-        f'Of {TOTAL} tests, {passed} passed, {failed} failed and {TOTAL - passed - failed} were not run. '
-        f'The tables have the {len(tests)} that the runner selects from.', '',
-        f'Version: {version}.', '',
-        '| class | tests of | passed | failed | not run |', '|---|---|---|---|---|',
-    ]
-    for group, text in CLASSES.items():
-        counts = collections.Counter(results.get(name, 'not run') for name in tests if tests[name] == group)
-        lines.append(f'| {group} | {text} | {counts["passed"]} | {counts["failed"]} | {counts["not run"]} |')
-    lines += ['', '| test | class | result |', '|---|---|---|']
-    lines += [f'| {name} | {tests[name]} | {results.get(name, "not run")} |' for name in sorted(tests)]
-    with open(PAGE, 'w', encoding='utf-8') as file:
-        file.write('\n'.join(lines) + '\n')
+def follow(context: Context, tests: subprocess.Popen, cluster: Cluster, suite: Suite) -> None:
+    """Prints the progress until the tests end, and kills the masters in turn if the suite asks for it."""
+    began = time.monotonic()
+    for turn, master in enumerate(itertools.cycle(cluster.masters), 1):
+        try:
+            tests.wait(timeout=max(0, began + turn * INTERVAL - time.monotonic()))
+            return
+        except subprocess.TimeoutExpired:
+            cluster.check()
+        output = Path(context.directory, "output.txt").read_text(errors="replace")
+        progress = f"{time.strftime('%T')} {output.count('•')} ended, {output.count('• [FAILED]')} of them failed"
+        print(progress + (f"; kill {turn}: {master}" if suite.kills_masters else ""), flush=True)
+        if suite.kills_masters:
+            cluster.host("kill", master)
+            time.sleep(DOWNTIME)
+            cluster.host("start", master)
+
+
+def read_report(context: Context) -> dict[str, dict]:
+    """Ginkgo's report of each test, by name."""
+    suites = json.loads(Path(context.directory, "report.json").read_text())
+    specs = [spec for suite in suites for spec in suite["SpecReports"] or [] if spec["LeafNodeType"] == "It"]
+    return {" ".join([*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]): spec for spec in specs}
+
+
+def judge(test: str, spec: dict, suite: Suite) -> str:
+    """The result of a test; any but a pass is printed with its cause."""
+    result, cause = spec.get("State", "not run"), spec.get("Failure", {}).get("Message", "")
+    if result == "failed" and suite.kills_masters and BROKEN_CONNECTION.search(cause):
+        result = "disconnected"
+    if result != "passed":
+        print(f"{result}: {test}\n    {' '.join(cause.split())[:600]}", flush=True)
+    return result

@@ -1,131 +1,184 @@
-"""Images of the conformance tests under upstream's names, in one archive that `trireme dev --import` reads.
+"""Stand-ins for the images of Kubernetes' end-to-end tests, as the blobs and manifests of a registry.
 
-agnhost and pause are built from upstream's sources. Their base, nginx and the DNS tools are Debian packages, busybox
-is the one of this machine.
+The test programs are built from upstream's sources. Everything around them comes from Debian's packages, where upstream
+takes Alpine's.
 """
+
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
+from pathlib import Path
 
-REGISTRY = 'registry.k8s.io'
-TESTS = f'{REGISTRY}/e2e-test-images'
-# Debian's packages in the images of agnhost, nginx and the DNS tests.
-PACKAGES = ['bash', 'bind9-dnsutils', 'busybox-static', 'curl', 'iproute2', 'netcat-openbsd', 'nginx-light', 'wget']
-NGINX = '''events {}
+PACKAGES = "bash-static bind9-dnsutils busybox curl iproute2 netcat-openbsd nginx-light socat".split()
+NGINX = """events {}
 http {
   include mime.types;
   server { listen 80; root /usr/share/nginx/html; }
 }
-'''
-AGNHOST = {'Entrypoint': ['/agnhost'], 'Cmd': ['pause'], 'WorkingDir': '/'}
-WEB = {**AGNHOST, 'Cmd': ['test-webserver']}
-SERVE = {'Cmd': ['nginx', '-g', 'daemon off;'], 'StopSignal': 'SIGQUIT'}
-# Names, layers from the lowest, and configuration of each image.
-IMAGES = [
-    ([f'{TESTS}/agnhost:2.66.1', f'{TESTS}/agnhost:2.55'], ['debian', 'agnhost'], AGNHOST),
-    ([f'{TESTS}/nautilus:1.8'], ['debian', 'agnhost', 'nautilus'], WEB),
-    ([f'{TESTS}/kitten:1.8'], ['debian', 'agnhost', 'kitten'], WEB),
-    ([f'{TESTS}/nginx:1.27.0-2', f'{TESTS}/nginx:1.28.0-2'], ['debian', 'nginx'], SERVE),
-    ([f'{TESTS}/glibc-dns-testing:2.1.1'], ['debian'], {'Cmd': ['bash']}),
-    ([f'{TESTS}/busybox:1.37.0-2'], ['busybox'], {'Cmd': ['sh']}),
-    ([f'{REGISTRY}/pause:3.10.2'], ['pause'], {'Entrypoint': ['/pause'], 'User': '65535:65535'}),
-]
-PATH = 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+"""
+# The shell of Debian's busybox drops variables with names such as `a-b`, which that of upstream's image passes on. Bash
+# keeps them, but has other error messages.
+SHELL = r"""#include <ctype.h>
+#include <unistd.h>
+int main(int count, char **arguments, char **environment) {
+  for (char **variable = environment; *variable; variable++)
+    for (char *c = *variable; *c && *c != '='; c++)
+      if (isdigit(**variable) || !(isalnum(*c) || *c == '_')) return execv("/bin/bash-static", arguments);
+  return execv("/bin/busybox", arguments);
+}
+"""
+AGNHOST = {"Entrypoint": ["/agnhost"], "Cmd": ["pause"], "WorkingDir": "/"}
+WEB = {**AGNHOST, "Cmd": ["test-webserver"]}
+# By the last part of an image's name: its layers from the lowest, and its configuration.
+IMAGES = {
+    "agnhost": (["debian", "agnhost"], AGNHOST),
+    "nautilus": (["debian", "agnhost", "nautilus"], WEB),
+    "kitten": (["debian", "agnhost", "kitten"], WEB),
+    "nginx": (["debian", "nginx"], {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"}),
+    "glibc-dns-testing": (["debian"], {"Cmd": ["bash"]}),
+    "nonroot": (["debian"], {"Cmd": ["bash"], "User": "1234"}),
+    "busybox": (["busybox"], {"Cmd": ["sh"]}),
+    "nonewprivs": (["busybox", "nonewprivs"], {"Cmd": ["nnp"]}),
+    "sample-apiserver": (["busybox", "sample-apiserver"], {"Entrypoint": ["/sample-apiserver"]}),
+    "etcd": (["busybox", "etcd"], {"Cmd": ["etcd"]}),
+    "pause": (["pause"], {"Entrypoint": ["/pause"], "User": "65535:65535"}),
+}
+PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+OCI = "application/vnd.oci.image"
+MANIFEST = f"{OCI}.manifest.v1+json"
+# File with the digest of the manifest of each reference. It is written last.
+INDEX = "references.json"
 
 
-def build(sources, agnhost, archive):
-    """Writes the archive. `sources` is the directory of the module k8s.io/kubernetes, `agnhost` the compiled program."""
-    with tempfile.TemporaryDirectory(prefix='trireme-images-') as directory:
-        layers = os.path.join(directory, 'archive')
-        os.mkdir(layers)
-        debian(os.path.join(layers, 'debian.tar'))
-        for name, root in roots(directory, sources, agnhost).items():
-            pack(root, os.path.join(layers, f'{name}.tar'))
-        manifest = [image(layers, *row) for row in IMAGES]
-        with open(os.path.join(layers, 'manifest.json'), 'w', encoding='utf-8') as file:
-            json.dump(manifest, file)
-        pack(layers, f'{archive}.new')
-        os.rename(f'{archive}.new', archive)
+def base_name(reference: str) -> str:
+    return reference.rpartition("/")[2].partition(":")[0]
 
 
-def debian(layer):
-    """Writes the layer with Debian's packages; busybox adds the commands that no package has."""
-    hooks = ['chroot "$1" busybox --install -s 2>/dev/null || true', 'rm -rf "$1"/var/lib/apt/lists/*']
-    options = [f'--customize-hook={hook}' for hook in hooks]
-    subprocess.run(['mmdebstrap', '--quiet', '--variant=essential', f'--include={",".join(PACKAGES)}',
-                    '--dpkgopt=path-exclude=/usr/share/doc/*', '--dpkgopt=path-exclude=/usr/share/locale/*',
-                    *options, 'bookworm', layer], check=True)
+def build(sources: Path, programs: Path, references: list[str], store: Path) -> None:
+    """Fills `store` with files named by their digests. `sources` is the module k8s.io/kubernetes."""
+    shutil.rmtree(store, ignore_errors=True)
+    store.mkdir(parents=True)
+    with tempfile.TemporaryDirectory(prefix="trireme-images-", dir=store.parent) as directory:
+        roots = Path(directory)
+        debian(roots / "debian")
+        busybox(roots / "busybox", roots / "debian")
+        compile_c((sources / "build/pause/linux/pause.c").read_text(), roots / "pause/pause")
+        agnhost(roots / "agnhost", roots / "debian", sources, programs)
+        private_registry(roots / "agnhost/var/registry/pause", store, layer(store, roots / "pause"))
+        for name in ("nautilus", "kitten"):
+            for file in (f"{name}.jpg", "data.json"):
+                copy(sources / "test/images" / name / "html" / file, roots / name / file)
+        write(roots / "nginx/etc/nginx/nginx.conf", NGINX)
+        copy(programs / "nonewprivs", roots / "nonewprivs/usr/local/bin/nnp").chmod(0o6755)
+        copy(programs / "sample-apiserver", roots / "sample-apiserver/sample-apiserver")
+        copy(programs / "etcd", roots / "etcd/usr/local/bin/etcd")
+        layers = {root.name: layer(store, root) for root in roots.iterdir()}
+    index = {}
+    for reference in references:
+        if base_name(reference) in IMAGES:
+            parts, config = IMAGES[base_name(reference)]
+            # Tests change an image's tag and expect another image.
+            labelled = {**config, "Labels": {"reference": reference}}
+            index[reference] = image(store, [layers[part] for part in parts], labelled)
+    write(store / INDEX, json.dumps(index))
 
 
-def roots(directory, sources, agnhost):
-    """Makes a directory with the files of each other layer; returns them by name."""
-    found = {}
-    for name in ('agnhost', 'nautilus', 'kitten', 'nginx', 'busybox', 'pause'):
-        found[name] = os.path.join(directory, name)
-        os.mkdir(found[name])
-    shutil.copy(agnhost, found['agnhost'])
-    os.symlink('agnhost', os.path.join(found['agnhost'], 'agnhost-2'))
-    os.mkdir(os.path.join(found['agnhost'], 'uploads'))
-    tests = os.path.join(sources, 'test', 'images')
-    for file in ('localhost.crt', 'localhost.key'):
-        shutil.copy(os.path.join(tests, 'agnhost', 'porter', file), found['agnhost'])
-    for name in ('nautilus', 'kitten'):
-        for file in (f'{name}.jpg', 'data.json'):
-            shutil.copy(os.path.join(tests, name, 'html', file), found[name])
-    write(found['nginx'], 'etc/nginx/nginx.conf', NGINX)
-    busybox(found['busybox'])
-    pause = os.path.join(sources, 'build', 'pause', 'linux', 'pause.c')
-    subprocess.run(['cc', '-Os', '-static', '-DVERSION=3.10.2', '-o', os.path.join(found['pause'], 'pause'), pause],
-                   check=True)
-    return found
+def debian(root: Path) -> None:
+    """Debian's packages; busybox adds the commands that no package has."""
+    options = [
+        "--quiet",
+        "--variant=essential",
+        f"--include={','.join(PACKAGES)}",
+        *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "locale", "man")),
+        '--customize-hook=chroot "$1" busybox --install -s 2>/dev/null || true',
+    ]
+    subprocess.run(["mmdebstrap", *options, "bookworm", root], check=True)
 
 
-def busybox(root):
-    """Fills the root file system of busybox."""
-    for name, mode in {'bin': 0o755, 'root': 0o700, 'tmp': 0o1777, 'var': 0o755}.items():
-        os.mkdir(os.path.join(root, name))
-        os.chmod(os.path.join(root, name), mode)
-    program = shutil.which('busybox')
-    shutil.copy(program, os.path.join(root, 'bin', 'busybox'))
-    for command in subprocess.run([program, '--list'], stdout=subprocess.PIPE, text=True, check=True).stdout.split():
-        if command != 'busybox':
-            os.symlink('busybox', os.path.join(root, 'bin', command))
-    write(root, 'etc/passwd', 'root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/home:/bin/false\n')
-    write(root, 'etc/group', 'root:x:0:\nnobody:x:65534:\n')
+def busybox(root: Path, base: Path) -> None:
+    def inside(*command: str) -> str:
+        return subprocess.check_output(["chroot", base, *command], text=True)
+
+    for file in ["/bin/busybox", "/bin/bash-static", *re.findall(r"(/\S+) \(", inside("ldd", "/bin/busybox"))]:
+        copy(base / inside("realpath", file).strip()[1:], root / file[1:])
+    for command in set(inside("busybox", "--list").split()) - {"busybox", "sh"}:
+        (root / "bin" / command).symlink_to("busybox")
+    compile_c(SHELL, root / "bin/sh")
+    for name, mode in {"home": 0o755, "root": 0o700, "tmp": 0o1777, "var": 0o755}.items():
+        (root / name).mkdir()
+        (root / name).chmod(mode)
+    write(root / "etc/passwd", "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/home:/bin/false\n")
+    write(root / "etc/group", "root:x:0:\nnobody:x:65534:\n")
 
 
-def write(root, name, text):
-    """Writes a file and its directories."""
-    path = os.path.join(root, name)
-    os.makedirs(os.path.dirname(path), exist_ok=True)
-    with open(path, 'w', encoding='utf-8') as file:
-        file.write(text)
-
-
-def pack(directory, archive):
-    """Writes the content of a directory as tar archive of root's files."""
-    subprocess.run(['tar', '--create', '--file', archive, '--directory', directory, '--owner=0', '--group=0',
-                    '--numeric-owner', '--sort=name', '--mtime=@0', '.'], check=True)
-
-
-def image(layers, names, parts, config):
-    """Writes an image's configuration; returns its entry of `manifest.json`."""
-    digests = [digest(os.path.join(layers, f'{part}.tar')) for part in parts]
-    config = {
-        'architecture': 'arm64' if os.uname().machine == 'aarch64' else 'amd64', 'os': 'linux',
-        'config': {'Env': [PATH], **config},
-        'rootfs': {'type': 'layers', 'diff_ids': [f'sha256:{value}' for value in digests]},
+def agnhost(root: Path, base: Path, sources: Path, programs: Path) -> None:
+    copy(programs / "agnhost", root / "agnhost")
+    (root / "agnhost-2").symlink_to("agnhost")
+    (root / "uploads").mkdir()
+    (root / "usr/bin").mkdir(parents=True)
+    (root / "usr/bin/sh").symlink_to("busybox")
+    for file in ("localhost.crt", "localhost.key"):
+        copy(sources / "test/images/agnhost/porter" / file, root / file)
+    # The test of image volumes recognises a file of a lower layer by these words.
+    write(root / "etc/os-release", 'NAME="Debian in place of Alpine Linux"\n')
+    user = "user-defined-in-image"
+    added = {
+        "etc/passwd": f"{user}:x:1000:1000::/:/bin/sh\n",
+        "etc/group": f"{user}:x:1000:\ngroup-defined-in-image:x:50000:{user}\n",
     }
-    content = json.dumps(config)
-    name = hashlib.sha256(content.encode()).hexdigest() + '.json'
-    write(layers, name, content)
-    return {'Config': name, 'RepoTags': names, 'Layers': [f'{part}.tar' for part in parts]}
+    for file, lines in added.items():
+        write(root / file, (base / file).read_text() + lines)
 
 
-def digest(path):
-    """SHA-256 of a file."""
-    with open(path, 'rb') as file:
-        return hashlib.file_digest(file, 'sha256').hexdigest()
+def private_registry(repository: Path, store: Path, pause: dict) -> None:
+    """The files from which `agnhost fake-registry-server` serves `pause:testing`."""
+    manifest = image(store, [pause], IMAGES["pause"][1])
+    config = json.loads((store / manifest).read_text())["config"]
+    for kind, digest in [("manifests", manifest), ("blobs", config["digest"]), ("blobs", pause["digest"])]:
+        algorithm, value = digest.split(":")
+        copy(store / digest, repository / kind / algorithm / value[:2] / value / "data")
+    write(repository / "manifests/testing", manifest)
+
+
+def compile_c(source: str, program: Path) -> None:
+    program.parent.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["cc", "-Os", "-s", "-static", "-o", program, "-xc", "-"], input=source, text=True, check=True)
+
+
+def write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+
+
+def copy(source: Path, path: Path) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    return Path(shutil.copy(source, path))
+
+
+def blob(store: Path, media_type: str, content: bytes) -> dict:
+    """Stores a blob; returns its descriptor."""
+    digest = f"sha256:{hashlib.sha256(content).hexdigest()}"
+    (store / digest).write_bytes(content)
+    return {"mediaType": media_type, "digest": digest, "size": len(content)}
+
+
+def layer(store: Path, root: Path) -> dict:
+    pack = ["tar", "--create", "--numeric-owner", "--sort=name", "--mtime=@0", "--directory", root, "."]
+    return blob(store, f"{OCI}.layer.v1.tar", subprocess.check_output(pack))
+
+
+def image(store: Path, layers: list[dict], config: dict) -> str:
+    """Stores an image's configuration and manifest; returns the manifest's digest."""
+    whole = {
+        "architecture": "arm64" if os.uname().machine == "aarch64" else "amd64",
+        "os": "linux",
+        "config": {"Env": [PATH], **config},
+        "rootfs": {"type": "layers", "diff_ids": [one["digest"] for one in layers]},
+    }
+    stored = blob(store, f"{OCI}.config.v1+json", json.dumps(whole).encode())
+    manifest = {"schemaVersion": 2, "mediaType": MANIFEST, "config": stored, "layers": layers}
+    return blob(store, MANIFEST, json.dumps(manifest).encode())["digest"]

@@ -124,7 +124,7 @@ def prepare_and_run(name: str, cache: str, arguments: argparse.Namespace) -> boo
         return outcome.skip(name, missing)
     flags = [f'--{flag}' for flag in ('record', 'quick') if getattr(arguments, flag)]
     flags += ['--continue'] if arguments.keep else []
-    flags += [f'--{flag}={getattr(arguments, flag)}' for flag in ('minutes', 'filter', 'processes')]
+    flags += [f'--{flag}={getattr(arguments, flag)}' for flag in ('minutes', 'filter', 'processes', 'suite')]
     inside = [sys.executable, os.path.abspath(__file__), '--inside', *flags, name]
     return outcome.report(name, subprocess.run([*unshare(), *inside]).returncode == 0)
 
@@ -138,8 +138,9 @@ def main() -> int:
     parser.add_argument('--filter', default='', help='run only tests whose name contains this')
     parser.add_argument('--continue', action='store_true', dest='keep',
                         help='conformance: only tests that have not passed')
+    parser.add_argument('--suite', default='', help='conformance: some of conformance,failover,node')
     parser.add_argument('--minutes', type=int, default=240, help='conformance: stop after this time')
-    parser.add_argument('--processes', type=int, default=4, help='conformance: tests that run at the same time')
+    parser.add_argument('--processes', type=int, default=16, help='conformance: tests that run at the same time')
     parser.add_argument('--skip', action='append', default=[], metavar='PROGRAM', help='leave out; may be repeated')
     parser.add_argument('programs', nargs='*')
     arguments = parser.parse_args()
