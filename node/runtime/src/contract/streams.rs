@@ -5,6 +5,10 @@ use crate::{ContainerConfig, Exec, Session, Size};
 use stdx::wait::until_some;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+/// A web server that polls before it reads, as `nc` does. In Debian 12's runsc, a `read` of a socket never blocks.
+const SERVER: &str = "trap exit TERM; \
+    nc -ll -p 8080 -e sh -c 'until read -t 0; do sleep 0.05; done; exec httpd -i -h /www' & wait";
+
 /// Runs an exec in a new container.
 async fn exec_in(node: &Node, exec: Exec) -> Session {
     let id = node.start(&node.sandbox().await, node.shell(FOREVER)).await;
@@ -59,7 +63,7 @@ pub(crate) async fn attach_forwards_input_and_output_with_and_without_a_terminal
 
 pub(crate) async fn port_forward_reaches_a_server_on_the_loopback_interface(node: &Node) {
     let sandbox = node.sandbox().await;
-    let id = node.start(&sandbox, ContainerConfig { command: Vec::new(), ..node.shell("") }).await;
+    let id = node.start(&sandbox, node.shell(SERVER)).await;
     let response = until_some("the server responds", || async {
         let mut stream = node.runtime.port_forward(&sandbox.id, 8080).await.ok()?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.ok()?;
@@ -73,8 +77,9 @@ pub(crate) async fn port_forward_reaches_a_server_on_the_loopback_interface(node
 
 pub(crate) async fn containers_of_a_pod_reach_each_other_on_localhost(node: &Node) {
     let sandbox = node.sandbox().await;
-    node.start(&sandbox, ContainerConfig { command: Vec::new(), ..node.shell("") }).await;
+    node.start(&sandbox, node.shell(SERVER)).await;
     let id = node.start(&sandbox, node.shell(FOREVER)).await;
-    let page = node.run_in(&id, "until wget -qO- 127.0.0.1:8080; do sleep 0.05; done").await;
+    let script = r"until printf 'GET / HTTP/1.0\r\n\r\n' | nc 127.0.0.1 8080; do sleep 0.05; done";
+    let page = node.run_in(&id, script).await;
     assert!(page.contains("It serves."), "{page}");
 }

@@ -19,7 +19,6 @@ use tokio::process::Command;
 
 /// Timeout for the shim to create the container.
 const SHIM_START_TIMEOUT: Duration = Duration::from_secs(90);
-const PORT_FORWARD_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Exit code of a container whose process could not be created.
 pub(crate) const CREATE_FAILED_EXIT_CODE: i32 = 128;
 
@@ -294,26 +293,7 @@ impl Inner {
             NamespaceMode::Pod => sandbox.netns,
             NamespaceMode::Node => None,
         };
-        let stream = super::sandbox::run_on_thread(move || {
-            if let Some(netns) = netns {
-                super::sandbox::enter_netns(&netns)?;
-            }
-            let addresses = [("127.0.0.1", port), ("::1", port)].map(|(host, port)| {
-                std::net::SocketAddr::new(host.parse().expect("a literal address"), port)
-            });
-            let connect = |address| {
-                std::net::TcpStream::connect_timeout(&address, PORT_FORWARD_CONNECT_TIMEOUT)
-            };
-            let stream = connect(addresses[0])
-                .or_else(|first| connect(addresses[1]).map_err(|_| first))
-                .doing(|| format!("connect to port {port} in the pod"))?;
-            stream.set_nonblocking(true).doing(|| "prepare the connection".into())?;
-            Ok(stream)
-        })
-        .await?;
-        let stream =
-            tokio::net::TcpStream::from_std(stream).doing(|| "prepare the connection".into())?;
-        Ok(Box::new(stream))
+        crate::engine::netns::connect(netns, port).await
     }
 }
 

@@ -13,7 +13,10 @@ mod slow {
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
     /// Serves a volume, and logs consecutive numbers; the last one is also in a file of the node.
-    const SERVER: &str = "cp /config/page /shared/index.html; httpd -p 8080 -h /shared; \
+    ///
+    /// Server and clients poll before they read: in Debian 12's runsc, a `read` of a socket never blocks.
+    const SERVER: &str = "cp /config/page /shared/index.html; \
+        nc -ll -p 8080 -e sh -c 'until read -t 0; do sleep 0.05; done; exec httpd -i -h /shared' & \
         n=0; while :; do n=$((n+1)); echo $n; echo $n >/node/count; sleep 0.2; done";
 
     #[tokio::test]
@@ -63,6 +66,12 @@ mod slow {
         let cluster = Cluster::isolated(options).await?;
         let mut node = Node { ns: Namespace::create(&cluster, "runtimes").await?, cluster, class };
         let first = node.deploy().await?;
+        if let Some(class) = class {
+            let object = node.ns.client.request(Method::GET, "/api/v1/nodes/node-1", None).await?;
+            let mut handlers = object["status"]["runtimeHandlers"].as_array().into_iter().flatten();
+            ensure!(handlers.any(|handler| handler["name"] == class), "{object}");
+            assert_eq!(object["status"]["features"], json!({"supplementalGroupsPolicy": true}));
+        }
         node.check_everything("new").await?;
         node.check_probes().await?;
         node.restart_agent().await?;
@@ -168,7 +177,8 @@ mod slow {
         }
 
         async fn check_exec_and_volumes(&self) -> Result<()> {
-            let script = "cat - /secret/key /shared/index.html; wget -qO- 127.0.0.1:8080; touch /config/new; exit 3";
+            let script = "cat - /secret/key /shared/index.html; \
+                printf 'GET / HTTP/1.0\r\n\r\n' | nc 127.0.0.1 8080 | grep served; touch /config/new; exit 3";
             let output = self
                 .ns
                 .kubectl
@@ -223,8 +233,8 @@ mod slow {
 
         /// A new Pod reaches the Service by the name that it is given, which needs the DNS addon.
         async fn check_service_and_attach(&self, pod: &str) -> Result<()> {
-            let script =
-                "read name; until timeout 10 wget -qO- $name; do sleep 0.5; done; read end";
+            let script = "read name; until printf 'GET / HTTP/1.0\r\n\r\n' | timeout 10 nc $name 80 | grep served; \
+                do sleep 0.5; done; read end";
             let container = with(shell(script), json!({"stdin": true}));
             self.ns.pod(pod, json!({"runtimeClassName": self.class, "restartPolicy": "Never", "containers": [container]})).await?;
             self.ns.until_ready(pod).await;

@@ -58,10 +58,8 @@ async fn a_volume_whose_ids_cannot_be_mapped_has_to_be_read_only() {
     requirements::require!(Containers, KERNEL);
     let node = node("runc").await;
     let sandbox = node.sandbox().await;
-    // No overlay can be mapped, such as that of another container.
-    let other = node.runtime.create_container(&sandbox.id, node.shell("")).await.unwrap();
-    let source = Some(node.config.data_dir.join("containers").join(other).join("rootfs"));
-    let mut config = node.shell("ls /v/bin/sh");
+    let source = Some("/proc/version".into());
+    let mut config = node.shell("grep Linux /v");
     config.mounts = vec![Mount { source, target: "/v".into(), ..Mount::default() }];
     let id = node.runtime.create_container(&sandbox.id, config.clone()).await.unwrap();
     let error = node.runtime.start_container(&id).await.unwrap_err().to_string();
