@@ -3,6 +3,7 @@
 
 use crate::ctx::Ctx;
 use crate::error::Result;
+use crate::node::runtime_health::when_present;
 use crate::pod::manager::PodManager;
 use crate::pod::runtime_pod::RuntimePod;
 use crate::volume;
@@ -13,12 +14,12 @@ use std::sync::Arc;
 pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<String, RuntimePod>> {
     let mut sandboxes: HashMap<String, Vec<_>> = HashMap::new();
     let mut uids = HashMap::new();
-    for sandbox in runtime.list_pod_sandboxes().await? {
+    for sandbox in when_present(runtime, || runtime.list_pod_sandboxes()).await? {
         uids.insert(sandbox.id.clone(), sandbox.config.uid.clone());
         sandboxes.entry(sandbox.config.uid.clone()).or_default().push(sandbox);
     }
     let mut containers: HashMap<String, Vec<_>> = HashMap::new();
-    for container in runtime.list_containers().await? {
+    for container in when_present(runtime, || runtime.list_containers()).await? {
         if let Some(uid) = uids.get(&container.sandbox) {
             containers.entry(uid.clone()).or_default().push(container);
         }
@@ -74,9 +75,10 @@ pub(crate) async fn remove(ctx: Arc<Ctx>, pods: &PodManager, keep: impl Fn(&str)
 }
 
 async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()> {
-    runtime_pod.stop_containers(&*ctx.runtime).await?;
+    let runtime = &*ctx.runtime;
+    when_present(runtime, || runtime_pod.stop_containers(runtime)).await?;
     for sandbox in runtime_pod.sandboxes() {
-        ctx.runtime.remove_pod_sandbox(&sandbox.id).await?;
+        when_present(runtime, || runtime.remove_pod_sandbox(&sandbox.id)).await?;
     }
     if let Some(network) = &ctx.network {
         network.teardown_pod(uid).await?;

@@ -12,7 +12,7 @@ use crate::ip_allocator::IpAllocator;
 use crate::node::lease::NodeLease;
 use crate::node::resources::NodeResources;
 use crate::node::status_report::StatusReporter;
-use crate::node::{allocatable, cgroups, machine, object, registration, routes};
+use crate::node::{allocatable, cgroups, machine, object, registration, routes, runtime_health};
 use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::admission::NodeCapacity;
 use crate::pod::host_port::HostPorts;
@@ -46,6 +46,8 @@ use tokio::net::TcpListener;
 const COMPONENT: &str = "kubelet";
 /// Time after which the local components start although the node is not registered.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(1);
+/// Time after which a starting agent reports that its engine is absent.
+const ENGINE_WAIT: Duration = Duration::from_secs(3);
 
 /// Other components of the same process that the agent works with.
 #[derive(Clone, Default)]
@@ -90,7 +92,8 @@ async fn run_components(
     for dir in [&config.data_dir, &config.log_dir] {
         stdx::file::create_private_dir(dir).map_err(Error::io("create", dir))?;
     }
-    let version = runtime.version().await?;
+    let config = with_supported_self_fencing(config, &*runtime)?;
+    let version = Box::pin(wait_for_runtime(&config, &client, &runtime, &shutdown)).await?;
     let start = |pod_cidr: Option<Ipv4Net>| {
         let (config, client, links) = (config.clone(), client.clone(), links.clone());
         let (runtime, shutdown) = ((runtime.clone(), version.clone()), shutdown.child());
@@ -123,6 +126,47 @@ async fn run_components(
     Ok(())
 }
 
+/// Disables self-fencing on a runtime that could not keep the promise.
+fn with_supported_self_fencing(config: Config, runtime: &dyn Runtime) -> Result<Config> {
+    if runtime.features().self_fencing {
+        return Ok(config);
+    }
+    if config.self_fencing.is_some_and(|timeout| !timeout.is_zero()) {
+        let reason = "this container runtime has no self-fencing; remove --self-fencing-seconds";
+        return Err(Error::Config(reason.into()));
+    }
+    Ok(Config { self_fencing: Some(Duration::ZERO), ..config })
+}
+
+/// Returns the version of the runtime. While its engine is absent, the node reports that and touches no Pod.
+async fn wait_for_runtime(
+    config: &Config,
+    client: &Client,
+    runtime: &Arc<dyn Runtime>,
+    shutdown: &Shutdown,
+) -> Result<runtime::Version> {
+    match runtime.version().await {
+        Err(runtime::Error::Unavailable { .. }) => {}
+        version => return Ok(version?),
+    }
+    let unknown = runtime::Version { name: "unknown".into(), version: "unknown".into() };
+    let lease = NodeLease::new(&**runtime);
+    let report = async {
+        // The engine may be starting together with the agent.
+        tokio::time::sleep(ENGINE_WAIT).await;
+        registration::register(config, client, &unknown, shutdown).await?;
+        tokio::join!(
+            lease.run(config, client, &**runtime),
+            runtime_health::report(config, client, &**runtime)
+        );
+        Result::<()>::Ok(())
+    };
+    tokio::select! {
+        version = runtime_health::version(&**runtime) => Ok(version?),
+        Err(error) = report => Err(error),
+    }
+}
+
 /// The components that need no master.
 #[derive(Clone)]
 struct Local {
@@ -137,6 +181,9 @@ impl Local {
         ctx: Arc<Ctx>,
         peers: Option<Informers>,
     ) -> Result<(Self, BoxFuture<'static, ()>)> {
+        if let Some(network) = &ctx.network {
+            ctx.runtime.set_network(network.cni_configuration());
+        }
         let capacity =
             NodeCapacity { max_pods: ctx.config.max_pods, allocatable: ctx.allocatable.clone() };
         let manager = PodManager::new(capacity, orphaned_pods::list(&*ctx.runtime).await?);

@@ -49,6 +49,8 @@ struct State {
     containers: HashMap<String, Container>,
     images: Vec<Image>,
     next: u64,
+    /// Whether the engine of [`Simulated::act_as_engine`] responds.
+    engine: Option<bool>,
     /// Current term of the node's lease.
     lease: Option<lease::Term>,
     /// Task that stops bound containers when the lease expires.
@@ -63,6 +65,11 @@ impl Simulated {
     pub fn new(config: Config) -> Self {
         let events = broadcast::Sender::new(crate::EVENT_CHANNEL_CAPACITY);
         Self(Arc::new(Inner { config, state: Mutex::default(), events }))
+    }
+
+    /// Gives up self-fencing. Unless `is_present`, the version and the readiness check fail.
+    pub fn act_as_engine(&self, is_present: bool) {
+        self.0.state.lock().engine = Some(is_present);
     }
 
     /// Ends a container as if its process had exited.
@@ -176,13 +183,25 @@ impl std::ops::Deref for Simulated {
 
 #[async_trait]
 impl Runtime for Simulated {
+    async fn check_ready(&self) -> Result<()> {
+        if self.0.state.lock().engine != Some(false) {
+            return Ok(());
+        }
+        Err(Error::Unavailable { socket: "/simulated.sock".into(), reason: "absent".into() })
+    }
+
     async fn version(&self) -> Result<Version> {
+        self.check_ready().await?;
         Ok(Version { name: "simulated".into(), version: env!("CARGO_PKG_VERSION").into() })
     }
 
     /// Accepts every runtime handler, except names that contain `missing`.
     fn features(&self) -> Features {
-        Features { self_fencing: true, image_volumes: true, ..Features::default() }
+        Features {
+            self_fencing: self.0.state.lock().engine.is_none(),
+            image_volumes: true,
+            ..Features::default()
+        }
     }
 
     async fn set_lease(&self, term: lease::Term) -> Result<()> {
@@ -210,6 +229,10 @@ impl Runtime for Simulated {
 
 #[async_trait]
 impl Containers for Simulated {
+    fn has_sandbox_ended(&self, id: &str) -> bool {
+        self.0.state.lock().sandboxes.get(id).is_some_and(|sandbox| !sandbox.ready)
+    }
+
     async fn run_pod_sandbox(&self, config: SandboxConfig) -> Result<Sandbox> {
         if config.handler.contains("missing") {
             return Err(Error::no_handler(&config.handler));

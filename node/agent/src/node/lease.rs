@@ -123,8 +123,9 @@ impl NodeLease {
             // The shims would not keep it. `renewed` reports why the term can't be written.
             promise = None;
         }
-        // While the node's Pods are unknown, the annotations of an earlier agent stay.
-        let annotations = version.map(|_| Promise::annotations(promise.as_ref(), &now));
+        // While the node's Pods are unknown, the annotations of an earlier agent stay, if the runtime keeps its promise.
+        let is_decided = version.is_some() || !runtime.features().self_fencing;
+        let annotations = is_decided.then(|| Promise::annotations(promise.as_ref(), &now));
         // An API server that does not respond must leave time to try another one.
         let timeout = config.profile.heartbeat_interval().max(MIN_RENEWAL_TIMEOUT);
         let renewal = tokio::time::timeout(timeout, renew(config, client, now, annotations)).await;
@@ -150,6 +151,9 @@ impl NodeLease {
     }
 
     async fn set_term(&self, runtime: &dyn Runtime, term: Term) -> runtime::Result<()> {
+        if !runtime.features().self_fencing {
+            return Ok(());
+        }
         runtime.set_lease(term).await?;
         self.term.send_replace(Some(term));
         Ok(())

@@ -11,4 +11,5 @@ pub(crate) mod registration;
 pub(crate) mod resources;
 pub(crate) mod routes;
 mod runtime_features;
+pub(crate) mod runtime_health;
 pub(crate) mod status_report;

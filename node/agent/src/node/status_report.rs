@@ -5,6 +5,7 @@ use super::conditions;
 use super::{object, registration};
 use crate::ctx::Ctx;
 use crate::error::Result;
+use crate::node::runtime_health::RuntimeHealth;
 use crate::resource_list::ResourceList;
 use client::{Informer, Patch};
 use ipnet::Ipv4Net;
@@ -42,6 +43,7 @@ impl StatusReporter {
         let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
         let operation = format!("status update of node {}", self.ctx.config.name);
         let mut failures = stdx::FailureLog::new(operation);
+        let mut health = RuntimeHealth::default();
         loop {
             let node = nodes.get("", &self.ctx.config.name);
             if node.is_none() && last_report.is_some() && self.register_again().await {
@@ -56,7 +58,7 @@ impl StatusReporter {
             }
             let status = crate::device_plugins::with_capacity(
                 &self.ctx.devices.manager,
-                self.status().await,
+                self.status(&mut health).await,
             );
             let is_due = overwritten.is_some()
                 || last_report.as_ref().is_none_or(|(last, at)| {
@@ -77,7 +79,7 @@ impl StatusReporter {
                 last_report = Some((status, Instant::now()));
             }
             tokio::select! {
-                () = tokio::time::sleep(profile.observe_interval()) => {}
+                () = tokio::time::sleep(health.interval(profile.observe_interval())) => {}
                 () = changed.notified() => {}
                 () = self.ctx.resources.pressure_changed.notified() => {}
                 () = self.ctx.node_shutdown.changed() => {}
@@ -98,12 +100,11 @@ impl StatusReporter {
         registered.is_ok()
     }
 
-    async fn status(&self) -> NodeStatus {
+    async fn status(&self, health: &mut RuntimeHealth) -> NodeStatus {
         let ctx = &self.ctx;
         // The list of images is not worth an error: peers then use other nodes.
         let images = ctx.runtime.list_images().await.unwrap_or_default();
-        let version = ctx.runtime.version().await;
-        let not_ready = version.err().map(|error| format!("container runtime: {error}"));
+        let not_ready = health.check(&*ctx.runtime).await;
         let pressure = ctx.resources.pressure();
         let not_ready = ctx.node_shutdown.not_ready().or(not_ready);
         let now = Time(Timestamp::now());

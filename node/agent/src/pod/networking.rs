@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 pub(super) struct NetworkAttachment {
     pub(super) ips: Vec<IpAddr>,
-    /// Path of the network namespace; `None` on the node's own network, or without a pod network.
+    /// Path of the network namespace; `None` on the node's own network, without a pod network, or if the
+    /// runtime creates it.
     pub(super) netns: Option<PathBuf>,
 }
 
@@ -31,6 +32,11 @@ pub(super) async fn attach(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<NetworkAt
         let ip = ip.ok_or_else(|| Error::Pod("no address is left for the pod".into()))?;
         return Ok(NetworkAttachment { ips: vec![IpAddr::V4(ip)], netns: None });
     };
+    if ctx.runtime.features().owns_network {
+        let ips = vec![IpAddr::V4(network.reserve(&id.uid, &id.to_string())?.ip)];
+        open_host_ports(ctx, id, pod, &ips);
+        return Ok(NetworkAttachment { ips, netns: None });
+    }
     let netns = netns_path(ctx, id);
     if super::user_namespace::is_requested(pod) {
         let ids = super::user_namespace::ids(&ctx.config, &id.uid).await?;
@@ -44,6 +50,21 @@ pub(super) async fn attach(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<NetworkAt
     let ips = vec![IpAddr::V4(address.ip)];
     open_host_ports(ctx, id, pod, &ips);
     Ok(NetworkAttachment { ips, netns: Some(netns) })
+}
+
+/// Removes a new sandbox that its engine has connected to another network, which no other node could reach.
+pub(super) async fn verify(ctx: &Ctx, sandbox: runtime::Sandbox) -> Result<runtime::Sandbox> {
+    let reserved = ctx.network.as_ref().and_then(|network| network.address(&sandbox.config.uid));
+    match (sandbox.ips.first(), reserved) {
+        (Some(ip), Some(reserved)) if *ip != IpAddr::V4(reserved.ip) => {
+            ctx.runtime.remove_pod_sandbox(&sandbox.id).await?;
+            Err(Error::Pod(format!(
+                "the container runtime has given the pod {ip} instead of {}: it uses another CNI configuration",
+                reserved.ip
+            )))
+        }
+        _ => Ok(sandbox),
+    }
 }
 
 /// Addresses that an earlier agent has given a Pod whose sandbox is ready.

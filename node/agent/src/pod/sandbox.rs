@@ -35,7 +35,7 @@ pub(super) async fn create(
         attempt,
         ..config(ctx, id, pod)
     };
-    Ok(ctx.runtime.run_pod_sandbox(config).await?)
+    super::networking::verify(ctx, ctx.runtime.run_pod_sandbox(config).await?).await
 }
 
 /// Handler of the Pod's RuntimeClass; empty, which means the default runtime, without a class.

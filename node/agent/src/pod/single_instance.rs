@@ -121,6 +121,10 @@ async fn is_fenced(ctx: &Ctx, id: &PodId, pod: &Pod) -> Result<bool> {
     if !requested.unwrap_or(ctx.config.fences_by_default()) {
         return Ok(false);
     }
+    if !ctx.runtime.features().self_fencing {
+        ignored("the node's container runtime has no self-fencing");
+        return Ok(false);
+    }
     if ctx.config.self_fencing().is_none() {
         ignored("the node has --self-fencing-seconds=0");
         return Ok(false);

@@ -1,6 +1,7 @@
 //! An agent with the simulated runtime and an in-memory API server, in virtual time.
 
 mod admission;
+mod engine;
 mod logs;
 mod node;
 mod node_shutdown;

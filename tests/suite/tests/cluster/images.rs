@@ -393,3 +393,39 @@ async fn an_aci_runs_with_its_user_variables_and_writable_mount_points() -> Resu
     assert_eq!(ns.logs("app", &[]).await?, "7:8 rkt new old\n");
     cluster.release().await
 }
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn containerd_pulls_with_the_secret_of_a_pod_and_for_that_pod_only() -> Result<()> {
+        require!(Containers, KUBECTL, REGISTRY, Program("containerd"));
+        let options =
+            harness::Options { masters: 1, nodes: 1, runtime: "cri", ..Default::default() };
+        let mut cluster = Cluster::isolated(options.with_upstream_profile()).await?;
+        let ns = suite::namespace::Namespace::create(&cluster, "private").await?;
+        let token_for = Some(("me".to_owned(), "secret".to_owned()));
+        let (_registry, proxy) =
+            registry(&cluster, "private", Rules { token_for, ..no_rules() }).await?;
+        let (host, image) = (proxy.address, format!("{}/team/app:1", proxy.address));
+        let dir = cluster.dir().join(format!("node-1/engine/certs.d/{host}"));
+        std::fs::create_dir_all(&dir)?;
+        std::fs::write(
+            dir.join("hosts.toml"),
+            format!("server = \"http://{host}\"\n[host.\"http://{host}\"]\n"),
+        )?;
+        let secret = format!(
+            "create secret docker-registry pull --docker-server={host} --docker-username=me --docker-password=secret"
+        );
+        ns.kubectl.stdout(&secret.split(' ').collect::<Vec<_>>()).await?;
+        let mut spec = pod("node-1", &image, "IfNotPresent");
+        spec["imagePullSecrets"] = json!([{"name": "pull"}]);
+        ns.pod("authorized", spec).await?;
+        let id = container_status(&ns.until_ready("authorized").await, "c")["imageID"].to_string();
+        assert!(id.contains("/team/app@sha256:"), "{id}");
+        ns.pod("other", pod("node-1", &image, "IfNotPresent")).await?;
+        ns.until_waiting("other", "c", "ImagePullBackOff").await;
+        cluster.stop().await?;
+        Ok(())
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::error::Result;
+use crate::node::runtime_health::when_present;
 use crate::pod::container_start::{ContainerStart, StartError, run_post_start_hook};
 use crate::pod::container_stop::ContainerStop;
 use crate::pod::image_pull::{ImageError, ImageRequest};
@@ -375,7 +376,10 @@ impl Worker {
         self.status_writer.flushed().await;
         api_object::delete(&self.ctx.client, &self.handle).await;
         for sandbox in self.runtime_pod.sandboxes() {
-            if let Err(error) = self.ctx.runtime.remove_pod_sandbox(&sandbox.id).await {
+            let runtime = &*self.ctx.runtime;
+            if let Err(error) =
+                when_present(runtime, || runtime.remove_pod_sandbox(&sandbox.id)).await
+            {
                 tracing::warn!(pod = %id, error = stdx::chain(&error), "sandbox not removed");
             }
         }
