@@ -54,6 +54,8 @@ find_missing() {
   if is_for test; then
     python3 -c 'import ensurepip' 2>/dev/null || optional+=(python3-venv)
     has openssl || optional+=(openssl)
+    has bzip2 || optional+=(bzip2)
+    has xz || optional+=(xz-utils)
     has zstd || optional+=(zstd)
     has ps || optional+=(procps)
     [ -d /usr/share/zoneinfo ] || optional+=(tzdata)
