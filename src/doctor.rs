@@ -90,7 +90,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let mut rows = examine(purpose).await;
     let recorded = || RuntimeFlags::recorded(files::NODE_DIR.as_ref()).unwrap_or_default();
     let runtime = if args.runtime == RuntimeFlags::default() { recorded() } else { args.runtime };
-    rows.extend(examine_runtime(purpose, &runtime).await);
+    let node_flags = files::read_flags("node").unwrap_or_default();
+    let node_flags = node_flags.as_object().cloned().unwrap_or_default();
+    rows.extend(examine_runtime(purpose, &runtime, &node_flags).await);
     rows.extend(examine_services().await);
     match args.output {
         Output::Json => terminal::line(serde_json::to_string_pretty(&rows)?),
@@ -104,10 +106,14 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 }
 
 /// Runs the checks before a machine is set up: prints problems, fails on errors.
-pub(crate) async fn preflight(purpose: Purpose, runtime: &RuntimeFlags) -> Result<()> {
+pub(crate) async fn preflight(
+    purpose: Purpose,
+    runtime: &RuntimeFlags,
+    node_flags: &files::Flags,
+) -> Result<()> {
     runtime.check()?;
     let mut rows = examine(purpose).await;
-    rows.extend(examine_runtime(purpose, runtime).await);
+    rows.extend(examine_runtime(purpose, runtime, node_flags).await);
     let found = rows.iter().filter(|row| !matches!(row.finding, Finding::Good { .. }));
     found.for_each(|row| terminal::note(text(row)));
     if rows.iter().any(|row| matches!(row.finding, Finding::Error { .. })) {
@@ -127,8 +133,13 @@ async fn examine(purpose: Purpose) -> Vec<Row> {
 }
 
 /// The row of a node's container runtime.
-async fn examine_runtime(purpose: Purpose, flags: &RuntimeFlags) -> Option<Row> {
-    if !purpose.node || flags.runtime == "simulated" {
+async fn examine_runtime(
+    purpose: Purpose,
+    flags: &RuntimeFlags,
+    node_flags: &files::Flags,
+) -> Option<Row> {
+    // The agent checks another OCI runtime than runc when it starts.
+    if !purpose.node || flags.runtime == "simulated" || node_flags.contains_key("oci-runtime") {
         return None;
     }
     let examined = async {

@@ -81,7 +81,7 @@ pub(crate) fn admin_kubeconfig(given: Option<PathBuf>) -> Result<PathBuf> {
 pub(crate) type Flags = Map<String, Value>;
 
 /// Reads the config file of a command.
-pub(super) fn read_flags(command: &str) -> Result<Value> {
+pub(crate) fn read_flags(command: &str) -> Result<Value> {
     let path = config(&format!("{command}.yaml"));
     let text =
         stdx::file::read_text(&path).with_context(|| format!("reading {}", path.display()))?;

@@ -52,13 +52,19 @@ pub(crate) struct MachineFlags {
     #[command(flatten)]
     node: NodeFlags,
     #[command(flatten)]
-    pub runtime: RuntimeFlags,
+    runtime: RuntimeFlags,
     /// Output format: text or json.
     #[arg(long, short, default_value = "text")]
     pub output: Output,
 }
 
 impl MachineFlags {
+    /// Checks the requirements of this machine's roles.
+    pub(super) async fn preflight(&self, master: bool) -> Result<()> {
+        doctor::preflight(Purpose { master, node: !self.no_node }, &self.runtime, &self.node.0)
+            .await
+    }
+
     /// This machine. Its address defaults to the source address of the route to `other`.
     pub(super) fn machine(&self, other: Option<IpAddr>) -> Result<Machine> {
         let address = self.advertise_address.or_else(|| address::source_address(other));
@@ -87,8 +93,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "`trireme init` must run as root; for a test cluster without root, use `trireme dev`"
         );
     }
-    doctor::preflight(Purpose { master: true, node: !args.machine.no_node }, &args.machine.runtime)
-        .await?;
+    args.machine.preflight(true).await?;
     args.machine.machine(None)?;
     installation::prepare().await?;
     let created = tokio::select! {

@@ -18,7 +18,6 @@ use super::setup::{InitialCluster, Machine};
 use super::shared_certificates::SharedCertificates;
 use super::store_members::StoreMembers;
 use super::{installation, retry};
-use crate::doctor::{self, Purpose};
 use crate::terminal::{self, Output, Steps};
 
 /// Time for the controllers to sign `cluster-info` with a new token.
@@ -55,8 +54,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         bail!("`trireme join` must run as root");
     }
     let master = string.role == Role::Server;
-    doctor::preflight(Purpose { master, node: !args.machine.no_node }, &args.machine.runtime)
-        .await?;
+    args.machine.preflight(master).await?;
     installation::prepare().await?;
     let mut joined = Joined::default();
     let outcome = tokio::select! {

@@ -1,6 +1,7 @@
 //! Subjects that have only slow tests.
 
 mod device_plugins;
+mod docker;
 mod machine_maintenance;
 mod machines;
 mod node_pressure;
