@@ -11,6 +11,9 @@ use k8s_openapi::api::core::v1::Pod;
 use runtime::{NamespaceMode, Sandbox, SandboxConfig};
 use std::net::IpAddr;
 
+/// The kernel's limit.
+const MAX_HOSTNAME_BYTES: usize = 64;
+
 /// Creates the sandbox of a Pod on its network. `attempt` counts earlier sandboxes.
 pub(super) async fn create(
     ctx: &Ctx,
@@ -35,6 +38,13 @@ pub(super) async fn create(
         attempt,
         ..config(ctx, id, pod)
     };
+    if config.hostname.len() > MAX_HOSTNAME_BYTES {
+        let (name, length) = (&config.hostname, config.hostname.len());
+        return Err(Error::Pod(format!(
+            "failed to construct FQDN from pod hostname and cluster domain, FQDN {name} is too long \
+             ({MAX_HOSTNAME_BYTES} characters is the max, {length} characters requested)"
+        )));
+    }
     super::networking::verify(ctx, ctx.runtime.run_pod_sandbox(config).await?).await
 }
 

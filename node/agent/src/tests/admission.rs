@@ -60,3 +60,16 @@ async fn a_critical_pod_preempts_on_a_full_node_unless_it_is_rejected_anyway() {
     let victim = node.until_phase("web", "Failed").await;
     assert!(victim["reason"] == "Preempting" && is_true(&victim, "DisruptionTarget"), "{victim}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_name_that_is_too_long_for_the_kernel_is_named_in_an_event() {
+    let node = Node::start("fqdn");
+    let mut spec = with("subdomain", json!("a".repeat(60)));
+    spec["setHostnameAsFQDN"] = true.into();
+    node.create_pod("web", spec);
+    assert!(
+        node.until_event("web", "FailedCreatePodSandBox")
+            .await
+            .contains("cluster.local is too long")
+    );
+}

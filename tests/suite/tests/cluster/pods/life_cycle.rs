@@ -104,9 +104,21 @@ async fn crashing_container_backs_off_and_keeps_its_previous_log() -> Result<()>
     let text = waiting["message"].as_str().unwrap_or_default();
     let message = "back-off 10s restarting failed container=c pod=crash_crash(";
     assert!(text.starts_with(message), "{text}");
-    let (current, previous) = tokio::try_join!(ns.logs("crash", &[]), ns.logs("crash", &["-p"]))?;
-    assert!(current.starts_with("run ") && previous.starts_with("run "), "{current}{previous}");
-    assert_ne!(current, previous);
+    let logs = async |pod: &str| tokio::try_join!(ns.logs(pod, &[]), ns.logs(pod, &["-p"]));
+    suite::wait::until("the last crash is the previous log while the container waits", || async {
+        logs("crash")
+            .await
+            .is_ok_and(|(current, previous)| current.starts_with("run ") && current == previous)
+    })
+    .await;
+    ns.run("once", &format!("mkdir /dev/shm/ran 2>&- && exec echo first; echo second; {SLEEP}"))
+        .await?;
+    suite::wait::until("a running container has the previous log beside its own", || async {
+        logs("once")
+            .await
+            .is_ok_and(|(current, previous)| current == "second\n" && previous == "first\n")
+    })
+    .await;
     cluster.release().await
 }
 
