@@ -43,7 +43,8 @@ impl Args for NodeFlags {
 impl FromArgMatches for NodeFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let checked = RegistrationArgs::from_arg_matches(matches)?.check();
-        checked.map_err(|error| clap::Error::raw(ErrorKind::ValueValidation, error))?;
+        checked
+            .map_err(|error| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n")))?;
         let given = definitions().into_iter().filter_map(|flag| {
             let id = flag.get_id().as_str();
             matches.value_source(id).filter(|source| *source == ValueSource::CommandLine)?;
