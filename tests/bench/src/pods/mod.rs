@@ -100,7 +100,7 @@ async fn measure(master: &Machine, node: &Machine, count: usize) -> Result<Figur
     let before = machines::processor_time(node)?;
     sleep(IDLE_PERIOD).await;
     let idle = machines::processor_time(node)?.saturating_sub(before);
-    println!("processor time of the node in {IDLE_PERIOD:?} without changes: {idle:.0?}");
+    println!("processor time of the node in {IDLE_PERIOD:?} without changes: {idle:.2?}");
     let mut programs = machines::memory(node)?;
     let running = programs.remove("sleep infinity").unwrap_or_default().len();
     ensure!(running == count, "{running} of {count} containers are running");
