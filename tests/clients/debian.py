@@ -155,7 +155,7 @@ def until(condition, is_met, timeout=TIMEOUT, interval=0.2):
 
 def dns_pods(machine):
     """Containers of the DNS Pods, once all are ready."""
-    pods = json.loads(machine.run(f'{KUBECTL} -n kube-system get pods -o json'))['items']
+    pods = json.loads(machine.run(f'{KUBECTL} -n kube-system get pods -l k8s-app=kube-dns -o json'))['items']
     statuses = [status for pod in pods for status in pod['status'].get('containerStatuses', [])]
     ready = len(statuses) == 2 and all(status['ready'] for status in statuses)
     return {status['containerID'] for status in statuses} if ready else None

@@ -279,9 +279,10 @@ def services_survive_a_reload_of_the_firewall(machine: Machine) -> None:
 
 
 def routes_survive_a_restart_of_networkd(machine: Machine) -> None:
-    before = machine.run("ip route")
+    before = set(machine.run("ip route").splitlines())
     machine.run("systemctl restart systemd-networkd && /lib/systemd/systemd-networkd-wait-online")
-    expect(set(before.splitlines()) - set(machine.run("ip route").splitlines()), set())
+    # A route on the link that networkd configures may go, until the agent restores it.
+    until(f"all routes are there: {before}", lambda: before <= set(machine.run("ip route").splitlines()))
     until_served(machine)
 
 
@@ -335,10 +336,12 @@ def a_master_on_the_same_machine_stores_the_statuses_of_a_reboot(machine: Machin
 def health_commands_name_a_unit_that_is_down(machine: Machine) -> None:
     for unit in UNITS:
         machine.run(f"systemctl stop {unit}")
-        for command in HEALTH_COMMANDS:
-            output = machine.run(f"! {command}")
-            assert f"the {unit.removeprefix('trireme-')} service is not running" in output, f"{command}: {output}"
-        machine.run("trireme service start")
+        try:
+            for command in HEALTH_COMMANDS:
+                output = machine.run(f"! {command}")
+                assert f"the {unit.removeprefix('trireme-')} service is not running" in output, (command, output)
+        finally:
+            machine.run("trireme service start")
         until_healthy(machine)
 
 
@@ -346,11 +349,13 @@ def health_commands_name_the_error_of_a_unit_that_cannot_start(machine: Machine)
     config = "/etc/trireme/node.yaml"
     machine.run(f"cp -p {config} /opt && echo 'no-such-flag: 1' >>{config}")
     machine.run("systemctl restart --no-block trireme-node")
-    until("the unit has failed", lambda: int(machine.run("systemctl show -P NRestarts trireme-node")))
-    for command in HEALTH_COMMANDS:
-        output = machine.run(f"! {command}")
-        assert re.search("the node service exited: .*no-such-flag", output), f"{command}: {output}"
-    machine.run(f"cp -p /opt/node.yaml {config} && trireme service start")
+    try:
+        until("the unit has failed", lambda: int(machine.run("systemctl show -P NRestarts trireme-node")))
+        for command in HEALTH_COMMANDS:
+            output = machine.run(f"! {command}")
+            assert re.search("the node service exited: .*no-such-flag", output), f"{command}: {output}"
+    finally:
+        machine.run(f"cp -p /opt/node.yaml {config} && trireme service start")
     until_healthy(machine)
 
 

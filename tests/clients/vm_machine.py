@@ -19,7 +19,7 @@ from run import Context
 
 HOST, GUEST = "10.0.2.2", "10.0.2.15"
 # Seconds for a command or a boot, and for any other condition; enough for an emulated processor.
-LONG_TIMEOUT, TIMEOUT = 900, 240
+LONG_TIMEOUT, TIMEOUT = 900, 360
 POLL_INTERVAL = 2
 # The guest can't download, so these include the dependencies of the package.
 PACKAGES = (
