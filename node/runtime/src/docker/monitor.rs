@@ -90,7 +90,7 @@ async fn until_recorded_exit(node: &Node, container: &Container) {
 async fn follow_log(node: &Node, container: &Container) -> Infallible {
     let mut failures = FailureLog::new(format!("log of container {}", container.id));
     loop {
-        match logs::copy(node, container, true).await {
+        match logs::follow(node, container).await {
             Err(Error::Unavailable { .. }) => {}
             other => failures.record(&other),
         }
@@ -113,7 +113,7 @@ async fn refresh(node: &Node, container: &Container) -> Result<bool> {
     if !has_started || running_pid(&state).is_some() {
         return Ok(has_started);
     }
-    let copied = logs::copy(node, container, false).await;
+    let copied = logs::catch_up(node, container).await;
     // The end of the engine looks like the end of the log.
     node.engine.ping().await?;
     if let Err(error) = copied {

@@ -176,6 +176,23 @@ mod slow {
     }
 
     #[tokio::test]
+    async fn no_line_is_lost_when_the_engine_rotates_its_log() {
+        require!(Containers, Program("dockerd"));
+        let (_engine, mut node) = Engine::start().await;
+        (node.config.log_max_bytes, node.config.log_max_files) = (64 << 10, 100);
+        node.runtime = node.reopen();
+        let config = node.shell("for range in '1 3' '4 9' '10 300' '301 30000'; do seq $range; sleep 1; done; echo up; sleep 1000");
+        let path = config.log_path.clone().unwrap();
+        node.start(&node.sandbox().await, config).await;
+        node.until_up().await;
+        let files = crate::log::rotated(&path).into_iter().chain([path]);
+        let log: String = files.map(|file| std::fs::read_to_string(file).unwrap()).collect();
+        let numbers: Vec<u32> =
+            log.lines().filter_map(|line| line.rsplit(' ').next()?.parse().ok()).collect();
+        assert!(numbers.iter().copied().eq(1..=30_000), "{} lines", numbers.len());
+    }
+
+    #[tokio::test]
     async fn an_abandoned_exec_is_killed() {
         require!(Containers, Program("dockerd"), Program("docker"));
         let (engine, node) = Engine::start().await;
