@@ -66,12 +66,6 @@ async fn until_ready(node: &Node) {
 }
 
 #[tokio::test]
-async fn containerd_keeps_the_contract() {
-    requirements::require!(Containers, Program("containerd"));
-    with_containerd(async |node, _| contract::run_all(node, &[]).await).await;
-}
-
-#[tokio::test]
 async fn containers_outlive_the_engine_and_exits_during_its_absence_are_reported() {
     requirements::require!(Containers, Program("containerd"));
     with_containerd(async |node, engine| {
@@ -195,4 +189,14 @@ fn cgroup_driver_and_features_are_those_of_the_engine() {
     pod.user_namespace = Some(IdRange { first: 1 << 16, length: 1 << 16 });
     let error = requests::sandbox(&pod, &old, Default::default()).unwrap_err();
     assert_eq!(error.to_string(), "containerd 1.6.20~ds1 does not support user namespaces");
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn containerd_keeps_the_contract() {
+        requirements::require!(Containers, Program("containerd"));
+        with_containerd(async |node, _| contract::run_all(node, &[]).await).await;
+    }
 }

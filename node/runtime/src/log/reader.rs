@@ -11,6 +11,8 @@ use tokio::sync::mpsc;
 
 /// Interval at which a followed file is checked for new records.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without a write after which the last rotated file counts as complete.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// Block size of the backward search for the last lines.
 const TAIL_BLOCK_BYTES: u64 = 64 << 10;
 /// Approximate size of a chunk of output.
@@ -66,7 +68,7 @@ pub async fn follow(
         if !send(&out, &mut chunk, &mut left).await {
             return Ok(());
         }
-        if source.is_rotated(path) {
+        if source.is_rotated(path) && !(is_running && source.may_grow(path)) {
             // The old file may have got more records between the last read and the rotation.
             while let Some(record) = source.next()? {
                 format_record(&record, &query, &mut is_continued, &mut chunk);
@@ -130,6 +132,14 @@ impl LogFile {
     /// Whether `path` is another file by now.
     fn is_rotated(&self, path: &Path) -> bool {
         std::fs::metadata(path).is_ok_and(|meta| meta.ino() != self.inode)
+    }
+
+    /// Whether this rotated file may get more records: containerd writes its buffer there after it has opened the next.
+    fn may_grow(&self, path: &Path) -> bool {
+        let last = super::rotated(path).pop().and_then(|last| std::fs::metadata(last).ok());
+        let written =
+            last.filter(|meta| meta.ino() == self.inode).and_then(|meta| meta.modified().ok());
+        written.is_some_and(|at| at.elapsed().is_ok_and(|age| age < SETTLE_TIME))
     }
 
     /// Opens the next newer file. Several rotations may have happened since this one was opened.
