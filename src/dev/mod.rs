@@ -99,12 +99,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         Some(cluster) => check_existing(&args, cluster, root)?,
         None => plan(&args, &runtime, hosts.as_deref()).await?,
     };
-    let front = TcpListener::bind(("127.0.0.1", cluster.front)).await.with_context(|| {
-        format!(
-            "port {0} on 127.0.0.1 is in use: select another one with --api-port",
-            cluster.front
-        )
-    })?;
+    let front = listen(cluster.front).await?;
     check_disk(&dir)?;
     let processes = Processes::new(&dir);
     let flags = UserFlags::new(master_flags(&args), &args.node_flag);
@@ -153,6 +148,13 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     processes.end_all().await;
     cleanup::clean(&dir, Some(&cluster), hosts.as_deref()).await?;
     outcome.map(drop)
+}
+
+/// Opens the port of the load balancer.
+async fn listen(port: u16) -> Result<TcpListener> {
+    let in_use =
+        || format!("port {port} on 127.0.0.1 is in use: select another one with --api-port");
+    TcpListener::bind(("127.0.0.1", port)).await.with_context(in_use)
 }
 
 /// Creates the hosts' network, starts their engines and imports the user's images.
