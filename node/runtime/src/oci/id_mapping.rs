@@ -87,9 +87,12 @@ impl StagedMounts {
         mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE)?;
         mount(Some("tmpfs"), STAGE, Some("tmpfs"), MsFlags::empty(), Some("mode=755"))?;
         bind(&self.rootfs, Path::new(STAGED_ROOT), None)?;
+        // The layers of image volumes are mapped already, like those of the root file system.
+        let images = self.rootfs.with_file_name(super::image_volumes::IMAGES_DIR);
         for (at, volume) in self.volumes.iter().enumerate() {
             let target = Path::new(STAGE).join(at.to_string());
-            let bound = match bind(&volume.source, &target, Some(&self.user_namespace)) {
+            let user = (!volume.source.starts_with(&images)).then_some(&*self.user_namespace);
+            let bound = match bind(&volume.source, &target, user) {
                 Err(error)
                     if error.kind() == io::ErrorKind::Unsupported && volume.may_be_unmapped =>
                 {

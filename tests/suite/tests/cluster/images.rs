@@ -373,7 +373,7 @@ async fn an_aci_runs_with_its_user_variables_and_writable_mount_points() -> Resu
     std::fs::create_dir_all(layout.join("rootfs/data/old"))?;
     tar::Archive::new(&demo_layer(&cluster)?[..]).unpack(layout.join("rootfs"))?;
     std::os::unix::fs::chown(layout.join("rootfs/data"), Some(7), None)?;
-    let script = "touch /data/new && echo $(id -u):$(id -g) $WORD $(ls /data)";
+    let script = "touch /data/new && echo $(id -u):$(id -g) $WORD $(ls /data; stat -c %u /v/data)";
     let manifest = json!({"acKind": "ImageManifest", "acVersion": "0.8.11",
         "name": "trireme.local/aci", "labels": [{"name": "version", "value": "1"}],
         "app": {"exec": ["/bin/sh", "-c", script], "user": "7", "group": "8",
@@ -388,9 +388,14 @@ async fn an_aci_runs_with_its_user_variables_and_writable_mount_points() -> Resu
     let mut spec = pod("node-1", "trireme.local/aci:1", "Never");
     spec["restartPolicy"] = "Never".into();
     spec["containers"][0]["securityContext"] = json!({"readOnlyRootFilesystem": true});
-    ns.pod("app", spec).await?;
-    ns.until_finished("app").await;
-    assert_eq!(ns.logs("app", &[]).await?, "7:8 rkt new old\n");
+    spec["volumes"] = json!([{"name": "v", "image": {"reference": "trireme.local/aci:1"}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+    for (name, host_users) in [("app", true), ("mapped", false)] {
+        spec["hostUsers"] = host_users.into();
+        ns.pod(name, spec.clone()).await?;
+        let (_, pod) = ns.until_finished(name).await;
+        assert_eq!(ns.logs(name, &[]).await?, "7:8 rkt new old 7\n", "{}", pod["status"]);
+    }
     cluster.release().await
 }
 

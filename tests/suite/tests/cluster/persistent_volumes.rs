@@ -342,8 +342,8 @@ async fn scheduler_controller_and_node_hand_an_in_tree_volume_to_its_csi_driver(
     let spec = json!({"containers": [{"volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]});
     ns.pod("db", spec).await?;
-    ns.until_event("db", "FailedScheduling", &format!("{DRIVER} CSI driver is not installed"))
-        .await;
+    let reason = format!("{DRIVER} CSI driver is not installed");
+    ns.until("db", "lacks its driver", |pod| pod["status"].to_string().contains(&reason)).await;
     ns.kubectl.stdout(&["delete", "csidriver", DRIVER]).await?;
     ns.until_event("db", "FailedMount", &format!("driver name {DRIVER} not found")).await;
     until("the driver is asked to attach the volume", || async {
