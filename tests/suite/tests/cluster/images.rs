@@ -402,7 +402,7 @@ async fn an_aci_runs_with_its_user_variables_and_writable_mount_points() -> Resu
 mod slow {
     use super::*;
 
-    #[tokio::test(flavor = "multi_thread")]
+    #[tokio::test]
     async fn containerd_pulls_with_the_secret_of_a_pod_and_for_that_pod_only() -> Result<()> {
         require!(Containers, KUBECTL, REGISTRY, Program("containerd"));
         let options =
