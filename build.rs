@@ -7,9 +7,6 @@ fn main() {
     if is_release {
         set_commit();
     }
-    // A position-independent binary relocates 1.6 MB of tables in every process, and each container has a shim. At a
-    // fixed address, as upstream's binaries have, all share them. Libraries, heap and stack keep random addresses.
-    println!("cargo::rustc-link-arg-bins=-no-pie");
     // scripts/release.sh selects lld; the system's linker may lack the option.
     let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     if is_release && flags.contains("-fuse-ld=lld") {
