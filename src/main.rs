@@ -14,6 +14,7 @@ mod elected_flags;
 mod env;
 mod host;
 mod image;
+mod internal_commands;
 mod kubeconfig;
 mod machine;
 mod metrics;
@@ -42,15 +43,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
-    // The container shim has its own executor and must stay small.
-    let mut args = std::env::args_os().skip(1);
-    if args.next().is_some_and(|arg| arg == "shim") {
-        let _ = nix::sys::prctl::set_thp_disable(false);
-        return ExitCode::from(u8::try_from(runtime::shim::main(args)).unwrap_or(1));
-    }
-    // A CNI plugin takes no flags, and writes nothing but its result.
-    if std::env::args_os().skip(1).eq(["cni"]) {
-        return network::cni::main();
+    if let Some(code) = internal_commands::run() {
+        return code;
     }
     let cli = match cli::parse() {
         Ok(cli) => cli,

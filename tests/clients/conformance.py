@@ -45,7 +45,7 @@ FLAGS = [
 INTERVAL = 30
 DOWNTIME = 10
 # Errors of a client whose own connection ended with a master. The tests repeat no write, exec or plain watch.
-BROKEN_CONNECTION = re.compile(r"EOF|connection reset by peer|client connection lost|broken pipe|close 1006|Watch closed")
+BROKEN_CONNECTION = re.compile(r"EOF|connection reset|connection lost|broken pipe|close 1006|Watch closed")
 
 
 def images(cache: str) -> Path:
