@@ -106,11 +106,15 @@ impl EngineImages {
             let reason = format!("image {} has no name, which a CRI engine needs", image.id);
             return Err(Error::Archive { archive: archive.display().to_string(), reason });
         }
+        let before = self.list().await?;
         self.run(&["images", "import"], &["load", "--input"], converted.archive.as_os_str())
             .await?;
         let mut imported = Vec::new();
         for Image { id, tags, .. } in &converted.images {
             self.records.imported(id)?;
+            if before.iter().any(|known| known.id == *id && known.pinned) {
+                self.records.pin(id)?;
+            }
             let is_named = |image: &Image| tags.iter().all(|tag| image.tags.contains(tag));
             let listed =
                 poll(CALL_TIMEOUT, || async { Ok(self.resolve(id).await?.filter(is_named)) })

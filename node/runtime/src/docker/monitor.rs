@@ -21,8 +21,8 @@ pub(super) async fn restore(node: &Arc<Node>) -> Result<()> {
             continue;
         };
         // The agent has ended between the creation and the record.
-        if node.containers.get(id).is_none()
-            && node.sandboxes.get(id).is_none()
+        if !node.containers.exists(id)
+            && !node.sandboxes.exists(id)
             && let Err(error) = node.engine.remove(id).await
         {
             tracing::warn!(

@@ -90,6 +90,13 @@ impl ImageRecords {
             return pulled;
         }
         self.change(|content| {
+            // Somebody else had the same image under another tag.
+            if let Ok(image) = &pulled
+                && image.tags.iter().any(|tag| !content.intents.contains_key(&intent(tag)))
+            {
+                let foreign = Record { pinned: true, ..Record::default() };
+                content.images.entry(image.id.clone()).or_insert(foreign);
+            }
             content.intents.entry(name).and_modify(|count| *count = count.saturating_sub(1));
             content.intents.retain(|_, count| *count > 0);
             if let Ok(image) = &pulled {

@@ -184,7 +184,8 @@ impl Inner {
 
 /// Cgroup of the shims: beside that of the pods, whose limits must not kill them.
 pub(super) fn shims_cgroup(config: &crate::Config) -> String {
-    format!("{}-shims", config.cgroup_parent.trim_end_matches('/'))
+    // No name of a node has an underscore, so this is not the cgroup of another one.
+    format!("{}_shims", config.cgroup_parent.trim_end_matches('/'))
 }
 
 /// Whether a namespace is mounted at `path`.
