@@ -13,6 +13,7 @@ use crate::threshold::Signal;
 use crate::timestamps::seconds;
 use client::events::Type;
 use std::collections::{BTreeMap, HashSet};
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -161,7 +162,7 @@ impl Evictor<'_> {
                 continue;
             };
             let used = if signal.is_disk() {
-                let usage = local_storage::measure_ephemeral(self.ctx, &handle).await;
+                let usage = on_node_disk(self.ctx, &handle).await;
                 let (layers, files) = ephemeral_storage::layers_and_files(&pod, &usage);
                 let used = match signal.is_image_fs() {
                     _ if is_shared => layers + files,
@@ -214,4 +215,17 @@ impl Evictor<'_> {
         }
         all
     }
+}
+
+/// A Pod's usage without logs that are on another disk, where their deletion relieves nothing.
+async fn on_node_disk(ctx: &Ctx, handle: &PodHandle) -> ephemeral_storage::Usage {
+    let mut usage = (*local_storage::measure_ephemeral(ctx, handle).await).clone();
+    let (config, id) = (&ctx.config, &handle.id);
+    let device = |path: &std::path::Path| path.metadata().ok().map(|metadata| metadata.dev());
+    if device(&config.pod_logs(&id.namespace, &id.name, &id.uid)) != device(&config.data_dir) {
+        for container in usage.containers.values_mut() {
+            container.logs = runtime::DiskUsage::default();
+        }
+    }
+    usage
 }
