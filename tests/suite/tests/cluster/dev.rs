@@ -188,7 +188,7 @@ async fn invalid_flags_are_rejected_before_anything_is_created() -> Result<()> {
     for (flag, message) in [
         ("--masters=2", "use 1, 3, 5 or 7"),
         ("--masters=0", "use 1, 3, 5 or 7"),
-        ("--runtime=hyper", "use oci or simulated"),
+        ("--runtime=hyper", "use one of oci, cri, docker, simulated"),
         ("--profile=slow", "use fast or upstream"),
         ("--no-such-flag", "unexpected argument"),
         ("--import=/no/such/image.tar", "is not a file"),

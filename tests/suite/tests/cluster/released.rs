@@ -156,7 +156,9 @@ async fn masters_keep_all_objects_of_release_0_1_0() -> Result<()> {
 async fn check_masters(commit: &str) -> Result<()> {
     let _slot = Slot::isolated(Load::Light).await?;
     let (root, dir) = unpack(commit, "dev")?;
-    let args = ["dev", "--masters=3", "--nodes=2", "--api-port=0"].map(str::to_owned);
+    // The addon would add its rule to the aggregated roles in the middle of the comparison.
+    let no_metrics = "--server-flag=--disable=metrics";
+    let args = ["dev", "--masters=3", "--nodes=2", "--api-port=0", no_metrics].map(str::to_owned);
     let args = [&args[..], &[format!("--data-dir={}", dir.display())]].concat();
     let log = dir.with_extension("log");
     let mut dev = start(&args, &log)?;
