@@ -1,4 +1,4 @@
-//! What a driver implements: containers, images, and the features that only some have. The methods follow those of
+//! The traits of a driver: containers, images, and the features that only some have. The methods follow those of
 //! the CRI.
 //!
 //! All calls are idempotent: stopping what is stopped and removing what is gone succeed.
