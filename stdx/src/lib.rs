@@ -8,6 +8,7 @@ pub mod csr;
 pub mod failure_log;
 pub mod file;
 pub mod go_duration;
+pub mod ip_family;
 pub mod jwt;
 pub mod metrics;
 pub mod pki;
@@ -22,6 +23,7 @@ pub mod tls;
 pub mod wait;
 
 pub use failure_log::FailureLog;
+pub use ip_family::{HasFamily, IpFamily, PerFamily};
 pub use shutdown::Shutdown;
 
 use std::fmt::Write;
