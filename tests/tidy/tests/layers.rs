@@ -28,8 +28,12 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("registry", &["stdx"]),
     ("runtime", &["stdx", "cri", "registry"]),
     ("network", &["stdx"]),
-    ("proxy", &["stdx", "api", "client"]),
+    ("proxy", &["stdx", "api", "client", "nftables"]),
     ("agent", &["stdx", "api", "client", "csi", "devices", "registry", "runtime", "network"]),
+    ("nftables", &["stdx"]),
+    ("policy", &["stdx", "api", "client", "nftables"]),
+    ("announcer", &["stdx"]),
+    ("cloud", &["stdx", "api", "client", "controllers", "announcer"]),
     ("metrics", &["stdx", "api", "client"]),
     ("dns", &["stdx", "api", "client"]),
 ];

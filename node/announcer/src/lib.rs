@@ -1,0 +1,1 @@
+//! Addresses that move between machines, announced by ARP and NDP.

@@ -1,0 +1,1 @@
+//! nftables and connection tracking over netlink.

@@ -1,0 +1,1 @@
+//! Network policies: their meaning, and their rules on a node.
