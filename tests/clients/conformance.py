@@ -46,6 +46,8 @@ INTERVAL = 30
 DOWNTIME = 10
 # Errors of a client whose own connection ended with a master. The tests repeat no write, exec or plain watch.
 BROKEN_CONNECTION = re.compile(r"EOF|connection reset|connection lost|broken pipe|close 1006|Watch closed")
+# Error of a test that expects the score of a Guaranteed Pod, which only a process with CAP_SYS_RESOURCE can set.
+LOW_OOM_SCORE = re.compile(r"oom_score_adj value \d+ not equal to expected -997")
 
 
 def images(cache: str) -> Path:
@@ -79,7 +81,7 @@ def run(context: Context) -> tuple[int, int]:
         directory = Path(context.directory, name)
         directory.mkdir()
         counts += run_suite(Context(context.binary, str(directory), context.cache, context.arguments), name)
-    return counts["passed"], counts.total() - counts["passed"] - counts["disconnected"]
+    return counts["passed"], counts.total() - counts["passed"] - counts["disconnected"] - counts["unprivileged"]
 
 
 def run_suite(context: Context, name: str) -> collections.Counter[str]:
@@ -143,11 +145,18 @@ def read_report(context: Context) -> dict[str, dict]:
     return {" ".join([*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]): spec for spec in specs}
 
 
+def may_lower_oom_score() -> bool:
+    probe = subprocess.run(["sh", "-c", "echo -997 >/proc/self/oom_score_adj"], capture_output=True, check=False)
+    return probe.returncode == 0
+
+
 def judge(test: str, spec: dict, suite: Suite) -> str:
     """The result of a test; any but a pass is printed with its cause."""
     result, cause = spec.get("State", "not run"), spec.get("Failure", {}).get("Message", "")
     if result == "failed" and suite.kills_masters and BROKEN_CONNECTION.search(cause):
         result = "disconnected"
+    if result == "failed" and LOW_OOM_SCORE.search(cause) and not may_lower_oom_score():
+        result = "unprivileged"
     if result != "passed":
         print(f"{result}: {test}\n    {' '.join(cause.split())[:600]}", flush=True)
     return result
