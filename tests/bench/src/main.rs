@@ -10,6 +10,7 @@ mod failover;
 mod fake_nodes;
 mod figures;
 mod images;
+mod network;
 mod node_loss;
 mod pods;
 mod scale;
@@ -22,7 +23,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 14] = [
+const BENCHES: [(&str, &str); 15] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -32,6 +33,7 @@ const BENCHES: [(&str, &str); 14] = [
     ),
     ("pods", "start of Pods, memory and idle time of a node, compared with kubelet and containerd"),
     ("images", "pull and unpack an image, compared with containerd"),
+    ("network", "Services compared with kube-proxy, network policies, failover of an address"),
     ("api", "processor time and memory of the API server, compared with kube-apiserver and etcd"),
     ("lists", "lists of up to 150,000 Pods, compared with kube-apiserver and etcd"),
     ("scheduler", "Pods bound per second on 5,000 nodes, compared with kube-scheduler"),
@@ -77,6 +79,7 @@ async fn main() -> Result<()> {
             "scale" => scale::run().await?,
             "pods" => pods::run().await?,
             "images" => images::run().await?,
+            "network" => network::run()?,
             "node-loss" => node_loss::run().await?,
             "open-loop" => store::open_loop::run().await?,
             "floor" => store::run_floor().await?,
