@@ -102,7 +102,12 @@ pub(crate) async fn run(server: Arc<ServerState>) {
         if shutdown.guard(waited).await.is_none() {
             return;
         }
-        let addresses: Vec<String> = registered.addresses.lock().iter().cloned().collect();
+        let mut addresses: Vec<String> = registered.addresses.lock().iter().cloned().collect();
+        // An EndpointSlice has one family.
+        let fits = |ip: &String| ip.contains(':') == server.config.service_cidr.addr().is_ipv6();
+        if addresses.iter().any(fits) {
+            addresses.retain(fits);
+        }
         if addresses.is_empty() {
             continue;
         }

@@ -127,7 +127,7 @@ impl Backend {
     /// Name and port, as in URLs.
     pub(crate) fn authority(&self) -> String {
         let (Place::Host { port, .. } | Place::Service { port, .. }) = &self.place;
-        format!("{}:{port}", self.server_name())
+        host_and_port(&self.server_name(), *port)
     }
 
     /// TLS settings, with this client certificate.
@@ -172,8 +172,13 @@ pub(crate) async fn unverified(io: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
     Ok(Box::new(secured.map_err(|error| Error::Tls(format!("tls: {error}")))?))
 }
 
-fn host_and_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+/// A name or address as in a URL.
+fn url_host(host: &str) -> String {
+    if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
+}
+
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
+    format!("{}:{port}", url_host(host))
 }
 
 /// Connects to the host of an HTTPS URL, through the environment's proxy if that applies.

@@ -2,7 +2,8 @@
 //! writes them, in as few transactions as the store's limit allows.
 //!
 //! Existing objects are left as they are, except that default roles and bindings get missing rules and subjects back
-//! (upstream's auto-reconciliation). Deleted objects are created again when a replica starts.
+//! (upstream's auto-reconciliation) and the default ServiceCIDR an added IP family. Deleted objects are created again
+//! when a replica starts.
 
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -97,6 +98,9 @@ fn reconcile(stored: &[u8], wanted: &[u8]) -> Option<bytes::Bytes> {
         object["metadata"]["annotations"][TRACKED_SINCE] = today.clone();
         return Some(document::encode(&object));
     }
+    if wanted["kind"] == "ServiceCIDR" {
+        return add_family(object, &wanted);
+    }
     let rbac = fields::text(&wanted, "/apiVersion").starts_with("rbac.authorization.k8s.io/");
     let aggregated = fields::has(&wanted, "/aggregationRule");
     if !rbac || aggregated || fields::text(&object, AUTO_UPDATE) == "false" {
@@ -120,6 +124,25 @@ fn reconcile(stored: &[u8], wanted: &[u8]) -> Option<bytes::Bytes> {
             fields::set(&mut object, path, missing);
         }
     }
+    Some(document::encode(&object))
+}
+
+/// Adds a second range to the default ServiceCIDR. As in upstream's `defaultservicecidr`, no other change is made.
+fn add_family(mut object: Value, wanted: &Value) -> Option<bytes::Bytes> {
+    let path = "/spec/cidrs";
+    let (stored, flag) = (fields::texts(&object, path), fields::texts(wanted, path));
+    if stored == flag {
+        return None;
+    }
+    if !flag.starts_with(&stored) {
+        tracing::warn!(
+            ?stored,
+            ?flag,
+            "ServiceCIDR kubernetes differs from --service-cluster-ip-range"
+        );
+        return None;
+    }
+    fields::copy(&mut object, wanted, path);
     Some(document::encode(&object))
 }
 
@@ -177,8 +200,8 @@ fn configure(server: &ServerState, kind: &Kind, mut object: Value) -> Option<Val
             fields::set(&mut object, "/metadata/labels", labels);
         }
         ("servicecidrs", _) => {
-            let cidr = server.config.service_cidr.to_string();
-            fields::set(&mut object, "/spec/cidrs", vec![cidr]);
+            let cidrs = server.config.service_cidrs().iter().map(|range| range.to_string());
+            fields::set(&mut object, "/spec/cidrs", cidrs.collect::<Vec<_>>());
         }
         _ => {}
     }

@@ -6,6 +6,7 @@ use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use stdx::PerFamily;
 
 pub use self::runtime_config::RuntimeConfig;
 pub use crate::admission::configuration::Admission;
@@ -27,6 +28,8 @@ pub struct Config {
     pub sni_certificates: Vec<stdx::tls::SniCertificate>,
     /// Service cluster IP range.
     pub service_cidr: IpNet,
+    /// Range of the other IP family, in a dual-stack cluster.
+    pub secondary_service_cidr: Option<IpNet>,
     /// First and last port of the node port range.
     pub node_ports: (u16, u16),
     /// Issuer of ServiceAccount tokens.
@@ -98,6 +101,7 @@ impl Config {
             tls_limits: stdx::tls::Limits::default(),
             sni_certificates: Vec::new(),
             service_cidr: "10.96.0.0/16".parse().expect("a valid range"),
+            secondary_service_cidr: None,
             node_ports: (30_000, 32_767),
             issuer: "https://kubernetes.default.svc.cluster.local".to_owned(),
             signing_key: PathBuf::new(),
@@ -128,5 +132,10 @@ impl Config {
             proxy_client_cert: None,
             proxy_client_key: None,
         }
+    }
+
+    pub(crate) fn service_cidrs(&self) -> PerFamily<IpNet> {
+        let all = [self.service_cidr].into_iter().chain(self.secondary_service_cidr);
+        PerFamily::first_of(all.map(|range| range.trunc())).expect("there is a primary range")
     }
 }

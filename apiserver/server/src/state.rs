@@ -128,7 +128,7 @@ impl ServerState {
             authorizer: Authorizer::new(&self.access),
             mapper: &*self.kinds,
             sessions: &self.sessions,
-            service_cidr: self.config.service_cidr,
+            service_cidrs: self.config.service_cidrs(),
             node_ports: self.config.node_ports,
         }
     }

@@ -22,7 +22,8 @@ pub(crate) struct Cluster<'a> {
     pub authorizer: Authorizer<'a>,
     pub mapper: &'a dyn RestMapper,
     pub sessions: &'a Sessions,
-    pub service_cidr: IpNet,
+    /// `--service-cluster-ip-range`, which decides the IP families of the cluster.
+    pub service_cidrs: stdx::PerFamily<IpNet>,
     /// First and last port of the node port range.
     pub node_ports: (u16, u16),
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod cluster_ips;
 mod credentials;
 mod custom;
 mod encryption;

@@ -145,7 +145,7 @@ impl Pool {
 
 /// Adds the `Host` header.
 fn host<B>(mut request: Request<B>, backend: &Backend) -> Result<Request<B>, Error> {
-    let value = HeaderValue::try_from(backend.server_name());
+    let value = HeaderValue::try_from(super::url_host(&backend.server_name()));
     let value = value.map_err(|error| Error::Request(error.to_string()))?;
     request.headers_mut().insert(header::HOST, value);
     Ok(request)

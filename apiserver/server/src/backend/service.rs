@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 
 use super::agents::Agents;
-use super::{Error, Io, pipe, tcp};
+use super::{Error, Io, host_and_port, pipe, tcp};
 use crate::document;
 use crate::fields;
 use crate::storage::{Range, Shared, keys};
@@ -78,7 +78,7 @@ pub(crate) async fn open(
                 400 => Error::NotAllowed,
                 _ => Error::Request(status.message),
             })?;
-            Ok((io, format!("{}:{port}", fields::text(&pod, "/status/podIP"))))
+            Ok((io, host_and_port(fields::text(&pod, "/status/podIP"), *port)))
         }
     }
 }

@@ -48,7 +48,7 @@ fn flagz(request: &Request) -> String {
          service-node-port-range={}-{}\n",
         config.advertise_address,
         config.issuer,
-        config.service_cidr,
+        config.service_cidrs(),
         config.node_ports.0,
         config.node_ports.1
     )

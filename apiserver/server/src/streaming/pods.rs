@@ -7,7 +7,7 @@ use std::fmt::Write;
 use stdx::serve::Body;
 
 use super::websocket::Handshake;
-use crate::backend::agents::error_text;
+use crate::backend::{agents::error_text, host_and_port};
 use crate::document;
 use crate::fields;
 use crate::forward::{Passed, pass};
@@ -221,7 +221,7 @@ async fn to_agent(
     let query = encoded(query);
     let container = container.map(|one| format!("/{one}")).unwrap_or_default();
     let target = format!("/{what}/{namespace}/{name}{container}?{query}");
-    let host = format!("{}:{}", address.host, address.port);
+    let host = host_and_port(&address.host, address.port);
     let Authenticated { parts, body, .. } = request;
     let response = pass(to, Passed { parts, body, target, host }).await?;
     refused(response).await

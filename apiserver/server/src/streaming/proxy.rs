@@ -108,7 +108,10 @@ pub(super) async fn node(
         return to_endpoint(server, request, info, &place, target.scheme == "https").await;
     }
     let connect = async {
-        Ok((server.backends.agents.connect(&address).await?, format!("{}:{port}", address.host)))
+        Ok((
+            server.backends.agents.connect(&address).await?,
+            backend::host_and_port(&address.host, port),
+        ))
     };
     forward(request, info, Box::pin(connect)).await
 }

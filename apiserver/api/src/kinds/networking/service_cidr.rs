@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::{
     fields::{get, list, texts},
     go_text,
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     shared::addresses,
     status::{Errors, Path},
     table::row::Row,
@@ -20,7 +20,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
-    no_effect: Some(NoEffect::object("--service-cluster-ip-range gives the addresses")),
     ..KindDef::DEFAULT
 };
 

@@ -3,13 +3,14 @@
 
 mod addresses;
 mod families;
-pub(crate) use self::addresses::first_address;
 mod ports;
+mod ranges;
 
 use api::status::{FieldError, Status};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
+pub(crate) use self::ranges::first_address;
 use crate::fields;
 use crate::request_info::Subresource;
 use crate::strategy::{Change, Ctx, FieldSelectorError, Rules, Strategy};
@@ -104,17 +105,8 @@ impl Strategy for Service {
     }
 
     fn validate(&self, _ctx: &Ctx<'_>, object: &Value, old: Option<&Value>) -> Vec<FieldError> {
-        let mut errors = Vec::new();
-        let Some(old) = old else { return errors };
-        let (new_ip, old_ip) = (cluster_ip(object), cluster_ip(old));
-        let both = kind(object) != "ExternalName" && kind(old) != "ExternalName";
-
-        let is_changed = !old_ip.is_empty() && new_ip != old_ip;
-        if both && is_changed {
-            let value = object.pointer("/spec/clusterIPs").cloned().unwrap_or_default();
-            let text = "may not change once set";
-            errors.push(FieldError::invalid("spec.clusterIPs[0]", value, text));
-        }
+        let Some(old) = old else { return Vec::new() };
+        let mut errors = families::validate_change(object, old);
         let class = fields::get(object, "/spec/loadBalancerClass");
         if kind(object) == "LoadBalancer"
             && kind(old) == "LoadBalancer"
@@ -181,9 +173,9 @@ fn takes_ports(object: &Value) -> bool {
 fn keep_addresses(object: &mut Value, old: &Value) {
     if cluster_ip(object).is_empty() {
         fields::copy(object, old, "/spec/clusterIP");
-        if fields::list(object, "/spec/clusterIPs").is_empty() {
-            fields::copy(object, old, "/spec/clusterIPs");
-        }
+    }
+    if fields::list(object, "/spec/clusterIPs").is_empty() {
+        fields::copy(object, old, "/spec/clusterIPs");
     }
 }
 

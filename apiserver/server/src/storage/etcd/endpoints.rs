@@ -87,7 +87,10 @@ impl Endpoints {
             };
             let mut endpoint = Endpoint::from_shared(url.clone()).map_err(bad)?;
             if url.starts_with("https://") {
-                endpoint = endpoint.tls_config(tls(config)?).map_err(bad)?;
+                // tonic would take the brackets of an IPv6 address for a part of the server's name.
+                let name = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
+                let tls = tls(config)?.domain_name(name);
+                endpoint = endpoint.tls_config(tls).map_err(bad)?;
             } else if !url.starts_with("http://") {
                 return Err(other(format!("--etcd-servers: {url:?} is neither http nor https")));
             }

@@ -3,24 +3,18 @@
 use api::facts::registry;
 use api::patch::{ResetFields, Update, no_other_version};
 use api::status::{FieldError, Status};
-use ipnet::IpNet;
 use rand::RngExt;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
-use super::{HEADLESS, takes_address};
+use super::{HEADLESS, ranges, takes_address};
 use crate::document;
 use crate::fields;
 use crate::storage::{Compare, Txn, keys};
 use crate::strategy::Ctx;
 
-/// Random attempts before all addresses are searched in order.
+/// Random attempts in each range before all addresses are searched in order.
 const RANDOM_ATTEMPTS: usize = 64;
-/// Divisor for the part of the range that is reserved for explicitly requested addresses: a sixteenth, at most
-/// [`STATIC_MAX`].
-const STATIC_DIVISOR: u128 = 16;
-/// Maximum size of that part.
-const STATIC_MAX: u128 = 256;
 
 /// Allocates missing addresses and releases unused ones.
 pub(super) async fn allocate(
@@ -31,18 +25,23 @@ pub(super) async fn allocate(
 ) -> Result<(), Status> {
     let held: Vec<String> = old.map(allocated).unwrap_or_default();
     if takes_address(new) {
-        let wanted = fields::texts(new, "/spec/clusterIPs");
-        let wanted: Vec<String> = wanted.into_iter().map(str::to_owned).collect();
-        if wanted.is_empty() {
-            let ip = find_free(ctx).await?.to_string();
-            add_ip_address(new, &ip, txn);
-            fields::set(new, "/spec/clusterIP", ip.as_str());
-            fields::set(new, "/spec/clusterIPs", vec![ip]);
-        } else {
-            for ip in wanted.iter().filter(|ip| !held.contains(ip)) {
-                check_free(ctx, new, ip).await?;
-                add_ip_address(new, ip, txn);
-            }
+        let mut ips = allocated(new);
+        for (at, family) in fields::texts(new, "/spec/ipFamilies").into_iter().enumerate() {
+            let guard = match ips.get(at) {
+                Some(ip) if held.contains(ip) => continue,
+                Some(ip) => check_free(ctx, new, family, ip).await?,
+                None => {
+                    let (ip, guard) = find_free(ctx, family).await?.ok_or_else(|| full(new))?;
+                    ips.push(ip.to_string());
+                    guard
+                }
+            };
+            add_ip_address(new, &ips[at], txn);
+            txn.compares.extend(guard);
+        }
+        if let Some(primary) = ips.first() {
+            fields::set(new, "/spec/clusterIP", primary.as_str());
+            fields::set(new, "/spec/clusterIPs", ips);
         }
     }
     let kept = allocated(new);
@@ -64,8 +63,13 @@ fn allocated(object: &Value) -> Vec<String> {
     ips.into_iter().filter(|ip| *ip != HEADLESS).map(str::to_owned).collect()
 }
 
+/// Name of an IPAddress. A Service may spell an IPv6 address in other ways.
+fn canonical(ip: &str) -> String {
+    ip.parse::<IpAddr>().map_or_else(|_| ip.to_owned(), |ip| ip.to_string())
+}
+
 fn key(ip: &str) -> bytes::Bytes {
-    keys::object(&keys::folder("networking.k8s.io", "ipaddresses"), "", ip)
+    keys::object(&keys::folder("networking.k8s.io", "ipaddresses"), "", &canonical(ip))
 }
 
 /// Adds the IPAddress object to the transaction, which fails if the address is already allocated.
@@ -74,7 +78,7 @@ fn add_ip_address(service: &Value, ip: &str, txn: &mut Txn) {
     let mut object = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
         "metadata": {
-            "name": ip, "uid": uuid::Uuid::new_v4().to_string(),
+            "name": canonical(ip), "uid": uuid::Uuid::new_v4().to_string(),
             "creationTimestamp": api::meta::now_rfc3339(), "labels": {
                 "ipaddress.kubernetes.io/ip-family": family,
                 "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
@@ -102,98 +106,64 @@ fn add_ip_address(service: &Value, ip: &str, txn: &mut Txn) {
     txn.put(key(ip), document::encode(&object), None);
 }
 
-/// Finds a free address. If two writers choose the same one, one transaction fails and is retried.
-async fn find_free(ctx: &Ctx<'_>) -> Result<IpAddr, Status> {
-    let range = ctx.cluster.service_cidr;
-    let (first, count) = usable(range);
-    let kept = (count / STATIC_DIVISOR).clamp(u128::from(count > 32) * 16, STATIC_MAX);
-    let (low, size) = (kept, count.saturating_sub(kept).max(1));
-    for _ in 0..RANDOM_ATTEMPTS {
-        let offset = low + rand::rng().random_range(0..size);
-        let ip = nth(first, offset);
-        if is_free(ctx, &ip.to_string()).await? {
-            return Ok(ip);
+/// Finds a free address, with the guard of its range. If two writers choose the same one, one transaction fails and is
+/// retried.
+async fn find_free(
+    ctx: &Ctx<'_>,
+    family: &str,
+) -> Result<Option<(IpAddr, Option<Compare>)>, Status> {
+    for range in ranges::ready(ctx, family).await? {
+        for _ in 0..RANDOM_ATTEMPTS {
+            let ip = range.address(rand::rng().random_range(range.reserved()..range.size()));
+            if is_free(ctx, ip).await? {
+                return Ok(Some((ip, range.guard)));
+            }
         }
     }
-    // This replica may not know yet of the latest releases.
+    // This replica may not know yet of the latest releases and ServiceCIDRs.
     ctx.cluster.storage.barrier().await?;
-    for offset in (low..count).chain(0..low) {
-        let ip = nth(first, offset);
-        if is_free(ctx, &ip.to_string()).await? {
-            return Ok(ip);
+    for range in ranges::ready(ctx, family).await? {
+        for offset in (range.reserved()..range.size()).chain(0..range.reserved()) {
+            let ip = range.address(offset);
+            if is_free(ctx, ip).await? {
+                return Ok(Some((ip, range.guard)));
+            }
         }
     }
-    Err(Status::internal("failed to allocate a serviceIP: range is full"))
+    Ok(None)
 }
 
-async fn is_free(ctx: &Ctx<'_>, ip: &str) -> Result<bool, Status> {
-    Ok(ctx.cluster.storage.get_local(&key(ip)).await?.item.is_none())
+fn full(service: &Value) -> Status {
+    let name = fields::text(service, "/metadata/name");
+    Status::internal(&format!("failed to allocate a serviceIP for Service {name:?}: range is full"))
 }
 
-async fn check_free(ctx: &Ctx<'_>, service: &Value, ip: &str) -> Result<(), Status> {
-    let range = ctx.cluster.service_cidr;
-    let (first, count) = usable(range);
+async fn is_free(ctx: &Ctx<'_>, ip: IpAddr) -> Result<bool, Status> {
+    Ok(ctx.cluster.storage.get_local(&key(&ip.to_string())).await?.item.is_none())
+}
 
-    let inside = ip.parse::<IpAddr>().is_ok_and(|ip| {
-        let (at, base) = (number(ip), number(first));
-        ip.is_ipv4() == first.is_ipv4() && at >= base && at - base < count
-    });
-    let why = if !inside && ctx.dry_run {
-        format!(
-            "the provided IP ({ip}) is not in the valid range. The range of valid IPs is {range}"
-        )
-    } else if !inside {
-        "the provided network does not match the current range".to_owned()
-    } else if !ctx.dry_run && ctx.cluster.storage.get_latest(&key(ip)).await?.item.is_some() {
-        "provided IP is already allocated".to_owned()
-    } else {
-        return Ok(());
+/// Checks an address that a Service asks for; returns the guard of its range.
+async fn check_free(
+    ctx: &Ctx<'_>,
+    service: &Value,
+    family: &str,
+    ip: &str,
+) -> Result<Option<Compare>, Status> {
+    // First, so that this replica also has the latest ServiceCIDRs.
+    let is_taken = ctx.cluster.storage.get_latest(&key(ip)).await?.item.is_some();
+    let ranges = ranges::ready(ctx, family).await?;
+    let inside = ranges.iter().find(|range| ip.parse().is_ok_and(|ip| range.contains(ip)));
+    let why = match (inside, ranges.first()) {
+        (Some(range), _) if ctx.dry_run || !is_taken => return Ok(range.guard.clone()),
+        (Some(_), _) => "provided IP is already allocated".to_owned(),
+        (None, Some(range)) if ctx.dry_run => format!(
+            "the provided IP ({ip}) is not in the valid range. The range of valid IPs is {}",
+            range.cidr
+        ),
+        (None, _) => "the provided network does not match the current range".to_owned(),
     };
     let value = service.pointer("/spec/clusterIPs").cloned().unwrap_or_default();
     let text = format!("failed to allocate IP {ip}: {why}");
     let errors = vec![FieldError::invalid("spec.clusterIPs", value, &text)];
     Err(Status::invalid("", "Service", fields::text(service, "/metadata/name"), errors))
-}
-
-/// First usable address of a range and their number, without network and broadcast address.
-fn usable(range: IpNet) -> (IpAddr, u128) {
-    let hosts = u32::from(range.max_prefix_len() - range.prefix_len());
-    let size = 1u128.checked_shl(hosts).unwrap_or(u128::MAX);
-    let first = nth(range.network(), 1);
-    let edges = if range.addr().is_ipv4() { 2 } else { 1 };
-    (first, size.saturating_sub(edges).max(1))
-}
-
-fn number(ip: IpAddr) -> u128 {
-    match ip {
-        IpAddr::V4(ip) => u128::from(u32::from(ip)),
-        IpAddr::V6(ip) => u128::from(ip),
-    }
-}
-
-fn nth(first: IpAddr, n: u128) -> IpAddr {
-    match first {
-        IpAddr::V4(ip) => {
-            let n = u32::try_from(n).unwrap_or(u32::MAX);
-            IpAddr::V4(u32::from(ip).wrapping_add(n).into())
-        }
-        IpAddr::V6(ip) => IpAddr::V6(u128::from(ip).wrapping_add(n).into()),
-    }
-}
-
-/// First usable address: the cluster IP of the Service `default/kubernetes`.
-pub(crate) fn first_address(range: IpNet) -> IpAddr {
-    usable(range).0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn network_and_broadcast_addresses_are_not_used() {
-        let (first, count) = usable("10.96.0.0/16".parse().expect("a range"));
-        assert_eq!((first.to_string(), count), ("10.96.0.1".to_owned(), 65_534));
-        assert_eq!(nth(first, 9).to_string(), "10.96.0.10");
-    }
 }
