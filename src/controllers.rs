@@ -24,7 +24,7 @@ pub(crate) struct Args {
     root_ca_file: PathBuf,
     /// CIDR range of Service cluster IPs, as configured in the API servers.
     #[arg(long, default_value = "10.96.0.0/16")]
-    service_cluster_ip_range: ipnet::IpNet,
+    service_cluster_ip_range: stdx::PerFamily<ipnet::IpNet>,
     #[command(flatten)]
     flags: ElectedFlags,
 }
@@ -42,7 +42,7 @@ pub(crate) fn configuration(
     flags: ElectedFlags,
     instance: &str,
     root_ca_file: &Path,
-    services: ipnet::IpNet,
+    services: stdx::PerFamily<ipnet::IpNet>,
 ) -> Result<Arc<Configuration>> {
     let mut files = flags.signing_files();
     files.push(root_ca_file.to_owned());

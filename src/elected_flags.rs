@@ -2,6 +2,7 @@
 
 mod autoscaling;
 mod eviction;
+pub(crate) mod node_cidr_masks;
 
 use anyhow::{Context, Result, bail};
 use clap::builder::PossibleValuesParser;
@@ -24,12 +25,11 @@ pub(crate) struct ElectedFlags {
     /// Assign a Pod CIDR to each node.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
     allocate_node_cidrs: bool,
-    /// CIDR range of Pod IPs.
+    /// CIDR range of Pod IPs; for dual stack, one of each IP family with a comma.
     #[arg(long, default_value = "10.244.0.0/16")]
-    cluster_cidr: ipnet::IpNet,
-    /// Prefix length of each node's Pod CIDR.
-    #[arg(long, default_value_t = 24)]
-    node_cidr_mask_size: u8,
+    cluster_cidr: stdx::PerFamily<ipnet::IpNet>,
+    #[command(flatten)]
+    masks: node_cidr_masks::MaskFlags,
     /// DNS domain of the cluster.
     #[arg(long, default_value = "cluster.local")]
     cluster_domain: String,
@@ -91,26 +91,31 @@ impl ElectedFlags {
         &self,
         instance: &str,
         root_ca_pem: String,
-        service_cidr: ipnet::IpNet,
+        services: stdx::PerFamily<ipnet::IpNet>,
     ) -> Result<controllers::Config> {
         let profile = match self.profile.as_str() {
             "fast" => controllers::Profile::Fast,
             "upstream" => controllers::Profile::Upstream,
             other => bail!("--profile must be fast or upstream, not {other:?}"),
         };
+        let pods =
+            if self.allocate_node_cidrs { self.masks.of(self.cluster_cidr)? } else { Vec::new() };
+        let (cluster_cidr, mask) = pods.first().copied().unzip();
         Ok(controllers::Config {
             profile,
             eviction: (&self.eviction).into(),
             autoscaling: (&self.autoscaling).into(),
-            cluster_cidr: self.allocate_node_cidrs.then_some(self.cluster_cidr),
-            node_cidr_mask: self.node_cidr_mask_size,
+            cluster_cidr,
+            node_cidr_mask: mask.unwrap_or_default(),
+            secondary_cluster_cidr: pods.get(1).copied(),
             root_ca_pem,
             signing: self.signing()?,
             signing_duration: self.cluster_signing_duration,
             legacy_token_clean_up_period: self.legacy_service_account_token_clean_up_period,
             concurrency: self.concurrent_syncs,
             instance: instance.to_owned(),
-            service_cidr,
+            service_cidr: services.primary(),
+            secondary_service_cidr: services.secondary(),
             cluster_domain: self.cluster_domain.clone(),
             disabled_addons: self.disable.clone(),
             ..controllers::Config::default()

@@ -260,7 +260,7 @@ async fn connect_to(args: &Save, endpoint: &str) -> Result<Channel> {
         if let (Some(cert), Some(key)) = (&args.cert, &args.key) {
             tls = tls.identity(Identity::from_pem(read(cert)?, read(key)?));
         }
-        endpoint = endpoint.tls_config(tls)?;
+        endpoint = crate::machine::store_members::with_tls(endpoint, tls)?;
     }
     let endpoint = endpoint.connect_timeout(Duration::from_secs(args.dial_timeout));
     endpoint.connect().await.with_context(|| format!("connecting to {url}"))

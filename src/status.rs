@@ -308,8 +308,7 @@ fn tls(pki: &Path) -> Result<ClientTlsConfig> {
 /// Status of a member, and whether it has a quorum; `None` if it does not respond in time.
 async fn ask(master: &Master, tls: &ClientTlsConfig) -> Option<(StatusResponse, bool)> {
     let endpoint = Endpoint::from_shared(master.client_url.clone()).ok()?;
-    let endpoint = endpoint
-        .tls_config(tls.clone())
+    let endpoint = crate::machine::store_members::with_tls(endpoint, tls.clone())
         .ok()?
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(health::TIMEOUT);

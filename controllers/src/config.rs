@@ -159,6 +159,8 @@ pub struct Config {
     pub cluster_cidr: Option<IpNet>,
     /// Prefix length of a node's part.
     pub node_cidr_mask: u8,
+    /// Range and prefix length of the other IP family, in a dual-stack cluster.
+    pub secondary_cluster_cidr: Option<(IpNet, u8)>,
     /// CA certificate of the API server, PEM; published in every namespace.
     pub root_ca_pem: String,
     /// Authority for approved certificate requests; without it they stay unsigned.
@@ -175,6 +177,8 @@ pub struct Config {
     pub terminated_pod_threshold: usize,
     /// Range of the Services' addresses, which include that of the cluster's DNS.
     pub service_cidr: IpNet,
+    /// Range of the other IP family, in a dual-stack cluster.
+    pub secondary_service_cidr: Option<IpNet>,
     pub cluster_domain: String,
     /// Names of addons that are not installed.
     pub disabled_addons: Vec<String>,
@@ -188,6 +192,7 @@ impl Default for Config {
             autoscaling: Autoscaling::default(),
             cluster_cidr: Some("10.244.0.0/16".parse().expect("a valid network")),
             node_cidr_mask: 24,
+            secondary_cluster_cidr: None,
             root_ca_pem: String::new(),
             signing: None,
             signing_duration: Duration::from_secs(365 * 24 * 3600),
@@ -196,6 +201,7 @@ impl Default for Config {
             instance: "controllers".into(),
             terminated_pod_threshold: 12_500,
             service_cidr: "10.96.0.0/16".parse().expect("a valid network"),
+            secondary_service_cidr: None,
             cluster_domain: "cluster.local".to_owned(),
             disabled_addons: Vec::new(),
         }

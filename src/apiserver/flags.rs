@@ -3,12 +3,12 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use ipnet::IpNet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stdx::Shutdown;
 use stdx::tls::{ClientAuth, ServerTls};
+use stdx::{HasFamily, PerFamily, Shutdown};
 
 use super::admission::AdmissionFlags;
 use super::audit::AuditFlags;
@@ -32,7 +32,7 @@ pub(crate) struct ApiFlags {
     /// the route to the other masters].
     #[arg(long)]
     advertise_address: Option<IpAddr>,
-    /// IP address to listen on.
+    /// IP address to listen on; :: is all addresses of both families, as is 0.0.0.0 if the advertised address is IPv6.
     #[arg(long, default_value = "0.0.0.0")]
     bind_address: IpAddr,
     /// HTTPS port.
@@ -42,9 +42,9 @@ pub(crate) struct ApiFlags {
     /// apiserver-kubelet-client.{crt,key}, etcd/ca.crt, etcd/server.{crt,key}.
     #[arg(long, default_value = "/var/lib/trireme/pki", value_name = "DIR")]
     pub cert_dir: PathBuf,
-    /// CIDR range of Service cluster IPs.
+    /// CIDR range of Service cluster IPs; for dual stack, one of each IP family with a comma, the primary one first.
     #[arg(long, default_value = "10.96.0.0/16")]
-    pub service_cluster_ip_range: IpNet,
+    pub service_cluster_ip_range: PerFamily<IpNet>,
     /// Port range of NodePort Services.
     #[arg(long, default_value = "30000-32767")]
     service_node_port_range: String,
@@ -149,8 +149,19 @@ impl ApiFlags {
     /// Sets the default of --advertise-address; `other` is the address of another master.
     pub(crate) fn with_address(mut self, other: Option<IpAddr>) -> Self {
         let bound = Some(self.bind_address).filter(|ip| !ip.is_unspecified());
+        let family = self.service_cluster_ip_range.primary().family();
         self.advertise_address =
-            self.advertise_address.or(bound).or_else(|| address::source_address(other));
+            self.advertise_address.or(bound).or_else(|| address::preferring(family, other));
+        if self.address().family() != family {
+            tracing::warn!(
+                address = %self.address(),
+                "Pods can't reach this API server: --advertise-address must be {family}, as the first --service-cluster-ip-range"
+            );
+        }
+        // For kube-apiserver, 0.0.0.0 always includes IPv6. The firewall of an IPv4 cluster may not expect that.
+        if bound.is_none() && self.address().is_ipv6() {
+            self.bind_address = Ipv6Addr::UNSPECIFIED.into();
+        }
         self
     }
 
@@ -173,7 +184,8 @@ impl ApiFlags {
         let listen = SocketAddr::new(self.bind_address, self.secure_port);
         let mut config = server::Config::new(name, listen, tls);
         config.advertise_address = self.address();
-        config.service_cidr = self.service_cluster_ip_range;
+        config.service_cidr = self.service_cluster_ip_range.primary();
+        config.secondary_service_cidr = self.service_cluster_ip_range.secondary();
         config.node_ports = ports(&self.service_node_port_range)?;
         config.tls_limits = self.serving.limits()?;
         config.sni_certificates = self.serving.sni_certificates()?;

@@ -2,21 +2,21 @@
 
 use anyhow::{Context, Result};
 use futures::TryStreamExt;
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags};
 use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute};
 use network::netns;
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, new_connection};
 use std::fs::File;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
+use stdx::PerFamily;
 
-use super::layout::{Cluster, Dir};
+use super::layout::{Cluster, Dir, prefix_length};
 
 /// Name of the interface inside a namespace.
 const INTERFACE: &str = "eth0";
 /// Candidate subnets of a new cluster: 10.199.N.0/24.
 const SUBNETS: std::ops::Range<u8> = 1..250;
-/// Prefix length of the subnets.
-const PREFIX_LENGTH: u8 = 24;
 
 /// The bridge and network namespaces of a cluster.
 pub(crate) struct Hosts {
@@ -39,10 +39,14 @@ impl Hosts {
             .iter()
             .flat_map(|address| &address.attributes)
             .filter_map(|attribute| match attribute {
-                netlink_packet_route::address::AddressAttribute::Address(IpAddr::V4(ip)) => {
+                AddressAttribute::Address(IpAddr::V4(ip)) => {
                     let [a, b, c, _] = ip.octets();
                     (a == 10 && b == 199).then_some(c)
                 }
+                AddressAttribute::Address(IpAddr::V6(ip)) => match ip.segments() {
+                    [0xfd00, 0x10, 0x199, subnet, ..] => u8::try_from(subnet).ok(),
+                    _ => None,
+                },
                 _ => None,
             })
             .collect();
@@ -69,12 +73,11 @@ impl Hosts {
         let created = self.netlink.link().add(LinkBridge::new(&bridge).build()).execute().await;
         created.with_context(|| format!("creating bridge {bridge} (this needs root)"))?;
         let index = self.index(&bridge).await?;
-        let gateway = IpAddr::V4(cluster.gateway());
-        self.netlink.address().add(index, gateway, PREFIX_LENGTH).execute().await?;
+        add_addresses(&self.netlink, index, cluster.addresses(1)).await?;
         self.up(index).await?;
         for host in &cluster.hosts {
             if host.ip != cluster.gateway() {
-                self.connect(&host.name, host.ip, index)
+                self.connect(&host.name, cluster.addresses_of(host), index)
                     .await
                     .with_context(|| format!("creating the network namespace of {}", host.name))?;
             }
@@ -83,7 +86,7 @@ impl Hosts {
     }
 
     /// Creates a host's namespace and connects it to the bridge with a veth pair.
-    async fn connect(&self, host: &str, ip: Ipv4Addr, bridge: u32) -> Result<()> {
+    async fn connect(&self, host: &str, ips: PerFamily<IpAddr>, bridge: u32) -> Result<()> {
         let path = self.dir.netns(host);
         netns::create(&path).await?;
         let file = File::open(&path)?;
@@ -102,7 +105,7 @@ impl Hosts {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?
-                .block_on(configure(ip))
+                .block_on(configure(ips))
         });
         configured.await?
     }
@@ -154,14 +157,25 @@ impl Hosts {
     }
 }
 
+async fn add_addresses(netlink: &Handle, index: u32, ips: PerFamily<IpAddr>) -> Result<()> {
+    for ip in ips.iter() {
+        let mut request = netlink.address().add(index, ip, prefix_length(ip));
+        // During duplicate address detection, no service could listen on the address.
+        request.message_mut().header.flags.set(AddressHeaderFlags::Nodad, ip.is_ipv6());
+        let hint = if ip.is_ipv6() { " (IPv6 must be enabled on this machine)" } else { "" };
+        request.execute().await.with_context(|| format!("adding the address {ip}{hint}"))?;
+    }
+    Ok(())
+}
+
 /// Configures the interface inside the namespace; must run in that namespace.
-async fn configure(ip: Ipv4Addr) -> Result<()> {
+async fn configure(ips: PerFamily<IpAddr>) -> Result<()> {
     let (connection, netlink, _) = new_connection()?;
     let task = tokio::spawn(connection);
     let mut found = netlink.link().get().match_name(INTERFACE.to_owned()).execute();
     let link = found.try_next().await?.context("interface eth0 not found in the namespace")?;
     let index = link.header.index;
-    netlink.address().add(index, IpAddr::V4(ip), PREFIX_LENGTH).execute().await?;
+    add_addresses(&netlink, index, ips).await?;
     let up = LinkMessageBuilder::<LinkUnspec>::new().index(index).up().build();
     netlink.link().set(up).execute().await?;
     task.abort();

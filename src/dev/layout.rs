@@ -13,18 +13,23 @@
 //! ```
 
 use anyhow::{Context, Result, bail};
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::DirEntry;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
+use stdx::PerFamily;
 
+use crate::machine::ip_families::IpFamilies;
 use crate::machine::ports::{AGENT_PORT, API_PORT, CLIENT_PORT, PEER_PORT, url};
 
 /// Value of `kind` in `cluster.json`.
 const KIND: &str = "trireme-dev-cluster";
 /// Version of the directory layout. Newer versions are rejected.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// Version of a cluster without IPv6, which earlier releases can run.
+const IPV4_FORMAT: u32 = 1;
 /// Name of the file with the cluster's plan.
 const CLUSTER_FILE: &str = "cluster.json";
 /// Name of the marker of an unfinished first start.
@@ -43,6 +48,8 @@ pub(crate) struct Cluster {
     pub runtime: String,
     /// Third octet of the hosts' subnet, 10.199.N.0/24; unused on loopback.
     pub subnet: u8,
+    #[serde(default)]
+    pub ip_family: IpFamilies,
     pub hosts: Vec<Host>,
     /// Port of the load balancer in front of the API servers.
     pub front: u16,
@@ -63,7 +70,8 @@ pub(crate) enum Role {
 pub(crate) struct Host {
     pub name: String,
     pub role: Role,
-    pub ip: Ipv4Addr,
+    /// Address of the primary IP family.
+    pub ip: IpAddr,
     /// Port of the API server (master) or the agent (node).
     pub port: u16,
     /// Port for etcd clients; masters only.
@@ -83,9 +91,8 @@ impl Host {
         url(self.ip, self.client_port)
     }
 
-    /// Address as an [`IpAddr`].
     pub(crate) fn addr(&self) -> IpAddr {
-        self.ip.into()
+        self.ip
     }
 }
 
@@ -226,8 +233,8 @@ impl Cluster {
         mut port: impl FnMut() -> Result<u16>,
     ) -> Result<Self> {
         let mut hosts = Vec::with_capacity(masters + nodes);
-        let network = |last: usize| -> Result<Ipv4Addr> {
-            Ok(Ipv4Addr::new(10, 199, subnet, u8::try_from(last)?))
+        let network = |last: usize| -> Result<IpAddr> {
+            Ok(Ipv4Addr::new(10, 199, subnet, u8::try_from(last)?).into())
         };
         for at in 1..=masters {
             let name = format!("master-{at}");
@@ -241,7 +248,7 @@ impl Cluster {
                     peer_port: PEER_PORT,
                 }
             } else {
-                let ip = Ipv4Addr::LOCALHOST;
+                let ip = Ipv4Addr::LOCALHOST.into();
                 let (port, client_port, peer_port) = (port()?, port()?, port()?);
                 Host { name, role: Role::Master, ip, port, client_port, peer_port }
             });
@@ -252,13 +259,49 @@ impl Cluster {
                 (true, _) => (network(100 + at)?, AGENT_PORT),
                 // Simulated nodes share one process on the host's own network.
                 (false, true) => (network(1)?, port()?),
-                (false, false) => (Ipv4Addr::LOCALHOST, port()?),
+                (false, false) => (Ipv4Addr::LOCALHOST.into(), port()?),
             };
             let name = format!("node-{at}");
             hosts.push(Host { name, role: Role::Node, ip, port, client_port: 0, peer_port: 0 });
         }
         let (kind, runtime) = (KIND.to_owned(), runtime.to_owned());
-        Ok(Self { kind, format: FORMAT, namespaces, runtime, subnet, hosts, front })
+        Ok(Self {
+            kind,
+            format: IPV4_FORMAT,
+            ip_family: IpFamilies::Ipv4,
+            namespaces,
+            runtime,
+            subnet,
+            hosts,
+            front,
+        })
+    }
+
+    /// Gives the hosts of an IPv4 cluster the addresses of these families.
+    pub(super) fn with_families(mut self, ip_family: IpFamilies) -> Self {
+        if ip_family != IpFamilies::Ipv4 {
+            (self.format, self.ip_family) = (FORMAT, ip_family);
+            for host in &mut self.hosts {
+                host.ip = of_families(ip_family, host.ip).primary();
+            }
+        }
+        self
+    }
+
+    /// Addresses of a host in all families of the cluster.
+    pub(crate) fn addresses_of(&self, host: &Host) -> PerFamily<IpAddr> {
+        of_families(self.ip_family, host.ip)
+    }
+
+    /// Addresses with this number in the hosts' subnets; the bridge has number 1.
+    pub(crate) fn addresses(&self, number: u8) -> PerFamily<IpAddr> {
+        of_families(self.ip_family, Ipv4Addr::new(10, 199, self.subnet, number).into())
+    }
+
+    /// Subnets of the hosts.
+    pub(crate) fn subnets(&self) -> PerFamily<IpNet> {
+        let subnets = self.addresses(0).iter().map(|ip| IpNet::new_assert(ip, prefix_length(ip)));
+        PerFamily::first_of(subnets).expect("a cluster has a family")
     }
 
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Host> {
@@ -274,10 +317,26 @@ impl Cluster {
         self.runtime == "simulated"
     }
 
-    /// Address of the bridge between hosts.
-    pub(crate) fn gateway(&self) -> Ipv4Addr {
-        Ipv4Addr::new(10, 199, self.subnet, 1)
+    /// Primary address of the bridge between hosts.
+    pub(crate) fn gateway(&self) -> IpAddr {
+        self.addresses(1).primary()
     }
+}
+
+/// Prefix length of the hosts' subnet with this address.
+pub(super) fn prefix_length(ip: IpAddr) -> u8 {
+    if ip.is_ipv4() { 24 } else { 64 }
+}
+
+/// An address in these families: 10.199.N.X corresponds to fd00:10:199:N::X, with N and X in hexadecimal.
+fn of_families(families: IpFamilies, ip: IpAddr) -> PerFamily<IpAddr> {
+    let IpAddr::V4(ipv4) = ip else { return ip.into() };
+    let [.., subnet, number] = ipv4.octets().map(u16::from);
+    let ipv6 = match ip.is_loopback() {
+        true => Ipv6Addr::LOCALHOST,
+        false => Ipv6Addr::new(0xfd00, 0x10, 0x199, subnet, 0, 0, 0, number),
+    };
+    families.select(ip, ipv6.into())
 }
 
 #[cfg(test)]
@@ -303,6 +362,18 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 5);
+    }
+
+    #[test]
+    fn hosts_have_an_address_of_each_family() {
+        for (namespaces, families, expected) in [
+            (true, IpFamilies::Dual, "10.199.7.11,fd00:10:199:7::b"),
+            (true, IpFamilies::Ipv6, "fd00:10:199:7::b"),
+            (false, IpFamilies::Ipv6, "::1"),
+        ] {
+            let cluster = plan("simulated", namespaces).with_families(families);
+            assert_eq!(cluster.addresses_of(&cluster.hosts[0]).to_string(), expected);
+        }
     }
 
     #[test]

@@ -29,6 +29,7 @@ use self::layout::{Cluster, Dir};
 use self::processes::Processes;
 use self::services::UserFlags;
 use self::startup::Startup;
+use crate::machine::ip_families::IpFamilies;
 use crate::node::container_runtime;
 use crate::terminal::{self, Steps};
 
@@ -59,6 +60,9 @@ pub(crate) struct Args {
     /// root, or simulated (no containers) [default: oci as root, else simulated].
     #[arg(long, value_name = "NAME")]
     runtime: Option<String>,
+    /// IP families of hosts, Pods and Services [default: ipv4, or those of the existing cluster].
+    #[arg(long, value_name = "FAMILY")]
+    ip_family: Option<IpFamilies>,
     /// Port on 127.0.0.1 that is forwarded to any live API server; 0 selects a free port.
     #[arg(long, default_value_t = 6443)]
     api_port: u16,
@@ -168,7 +172,7 @@ async fn prepare_hosts(
 ) -> Result<()> {
     if let Some(hosts) = hosts.filter(|_| cluster.namespaces) {
         hosts.build(cluster).await?;
-        steps.done(format!("{} hosts on 10.199.{}.0/24", cluster.hosts.len(), cluster.subnet));
+        steps.done(format!("{} hosts on {}", cluster.hosts.len(), cluster.subnets()));
     }
     engines::start(dir, cluster, processes).await?;
     images::import(dir, cluster, archives).await
@@ -266,7 +270,13 @@ fn check_existing(args: &Args, cluster: Cluster, root: bool) -> Result<Cluster> 
     if cluster.namespaces && !root {
         bail!("{path} contains a cluster with network namespaces: run as root");
     }
-    Ok(cluster)
+    match (cluster.ip_family, args.ip_family) {
+        (IpFamilies::Ipv4, Some(IpFamilies::Dual)) => Ok(cluster.with_families(IpFamilies::Dual)),
+        (known, Some(given)) if known != given => {
+            bail!("{path} contains a cluster with --ip-family {known}: use another --data-dir")
+        }
+        _ => Ok(cluster),
+    }
 }
 
 /// Plans a new cluster.
@@ -284,6 +294,7 @@ async fn plan(args: &Args, runtime: &str, hosts: Option<&Hosts>) -> Result<Clust
         None => 0,
     };
     Cluster::plan(args.masters, args.nodes, runtime, hosts.is_some(), subnet, front, port)
+        .map(|cluster| cluster.with_families(args.ip_family.unwrap_or_default()))
 }
 
 /// Rejects an almost full disk.

@@ -131,7 +131,7 @@ fn master_flags(dir: &Dir, cluster: &Cluster, host: &Host) -> Vec<String> {
     vec![
         flag("data-dir", home.join("data").display()),
         flag("cert-dir", home.join("pki").display()),
-        flag("bind-address", if cluster.namespaces { "0.0.0.0" } else { "127.0.0.1" }),
+        flag("bind-address", if cluster.namespaces { [0, 0, 0, 0].into() } else { host.ip }),
         // All masters join at once.
         flag("max-learners", cluster.masters().count()),
     ]

@@ -70,6 +70,7 @@ impl<'a> Startup<'a> {
         let machine = |host: &Host| Machine {
             name: host.name.clone(),
             address: host.addr(),
+            secondary_address: cluster.addresses_of(host).secondary(),
             ports: Ports { api: host.port, client: host.client_port, peer: host.peer_port },
             tls_san: vec![cluster.gateway().to_string()],
             dir: dir.host(&host.name),
@@ -79,10 +80,14 @@ impl<'a> Startup<'a> {
         };
         let command = Settings::augment_args(clap::Command::new("--server-flag"));
         let command = command.no_binary_name(true).args_override_self(true);
+        let family = format!("--ip-family={}", cluster.ip_family);
+        let matches = command.try_get_matches_from(flags.settings().chain([&family]))?;
+        let settings = Settings::from_arg_matches(&matches)?;
+        settings.check_families(cluster.gateway())?;
         Ok(Self {
             dir,
             cluster,
-            settings: Settings::from_arg_matches(&command.try_get_matches_from(flags.settings())?)?,
+            settings,
             masters: cluster.masters().map(machine).collect(),
             nodes: cluster.nodes().map(machine).collect(),
             flags,
@@ -179,7 +184,7 @@ impl<'a> Startup<'a> {
     async fn start_nodes(&self, authorities: &Authorities) -> Result<()> {
         let servers = self.servers();
         for node in &self.nodes {
-            authorities.issue_node(&node.pki(), &node.name, node.address)?;
+            authorities.issue_node(&node.pki(), &node.name, node.addresses())?;
             let (agent, proxy) = (node.kubeconfig("kubelet"), node.kubeconfig("proxy"));
             let user = format!("system:node:{}", node.name);
             authorities.write_kubeconfig(&agent, &user, &["system:nodes"], &servers)?;

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -89,7 +89,11 @@ fn ports(purpose: Purpose) -> Finding {
     if files::is_member() {
         return Finding::good(format!("{} are for this machine's services", list(&requested)));
     }
-    let is_taken = |port: &u16| TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err();
+    let is_taken = |port: &u16| {
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err()
+            || TcpListener::bind((Ipv6Addr::UNSPECIFIED, *port))
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+    };
     let taken: Vec<u16> = requested.iter().copied().filter(is_taken).collect();
     match taken.is_empty() {
         true => Finding::good(format!("{} are free", list(&requested))),
@@ -244,11 +248,18 @@ fn overlay() -> Finding {
     }
 }
 
+/// Interface of the default route of IPv4, or else of IPv6.
+fn default_interface() -> Option<String> {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let routes = read("/proc/net/route") + &read("/proc/net/ipv6_route");
+    routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        [name, "00000000", ..] | [_, "00", .., name] if name != "lo" => Some(name.to_owned()),
+        _ => None,
+    })
+}
+
 fn mtu() -> Finding {
-    let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-    let default = routes.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let default = default.into_iter().find(|fields| fields.get(1) == Some(&"00000000"));
-    let Some(name) = default.and_then(|fields| fields.first().map(ToString::to_string)) else {
+    let Some(name) = default_interface() else {
         return Finding::good("no default route");
     };
     let text = std::fs::read_to_string(format!("/sys/class/net/{name}/mtu"));

@@ -1,23 +1,36 @@
 //! Detects the address of this machine that others can reach.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
+use stdx::{HasFamily, IpFamily};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// An address reserved for documentation (RFC 5737), routed by the default route.
-const DOCUMENTATION_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+/// Addresses reserved for documentation (RFC 5737, RFC 3849), routed by the default routes.
+const DOCUMENTATION_ADDRESSES: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
+];
 
-/// Source address of packets to another machine, or of the default route without one; `None` without a route. Sends
+/// Source address of packets to another machine, or of a default route without one; `None` without a route. Sends
 /// nothing.
 pub(crate) fn source_address(other: Option<IpAddr>) -> Option<IpAddr> {
-    let other = other
-        .filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
-        .unwrap_or(DOCUMENTATION_ADDRESS);
+    preferring(other.map_or(IpFamily::V4, HasFamily::family), other)
+}
+
+/// As [`source_address`], but of this family if the machine has a route of it.
+pub(crate) fn preferring(family: IpFamily, other: Option<IpAddr>) -> Option<IpAddr> {
+    let other = other.filter(|ip| !ip.is_loopback() && !ip.is_unspecified());
+    let sources = other.into_iter().chain(DOCUMENTATION_ADDRESSES).filter_map(route_source);
+    sources.min_by_key(|ip| ip.family() != family)
+}
+
+fn route_source(other: IpAddr) -> Option<IpAddr> {
     let any = if other.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(any).ok()?;
     socket.connect(SocketAddr::new(other, 9)).ok()?;
     let own = socket.local_addr().ok()?.ip();
-    (!own.is_loopback() && !own.is_unspecified()).then_some(own)
+    let needs_scope = matches!(own, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    (!own.is_loopback() && !own.is_unspecified() && !needs_scope).then_some(own)
 }
 
 /// Whether services of this machine can listen on an address.

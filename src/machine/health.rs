@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use client::Client;
 use k8s_openapi::api::core::v1::Node;
 use serde::Serialize;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use super::ports::{AGENT_PORT, API_PORT, url};
@@ -45,8 +45,8 @@ pub(super) fn endpoint(service: Service) -> Result<SocketAddr> {
         Service::Server => ("advertise-address", "secure-port", API_PORT),
         Service::Node => ("node-ip", "port", AGENT_PORT),
     };
-    let ip =
-        flags[ip].as_str().and_then(|ip| ip.parse().ok()).or_else(|| address::source_address(None));
+    let ips = flags[ip].as_str().and_then(|ips| ips.parse::<stdx::PerFamily<IpAddr>>().ok());
+    let ip = ips.map(|ips| ips.primary()).or_else(|| address::source_address(None));
     let port = flags[port].to_string().trim_matches('"').parse().unwrap_or(default_port);
     Ok(SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), port))
 }

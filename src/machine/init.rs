@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail};
 use client::Client;
 use serde_json::json;
 use std::{net::IpAddr, time::Duration};
+use stdx::{HasFamily, PerFamily};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::join_string::create::{Masters, create};
@@ -34,15 +35,25 @@ pub(crate) struct Args {
     settings: Settings,
 }
 
+impl Args {
+    fn first_master(&self) -> Result<Machine> {
+        let family = self.settings.service_cluster_ip_range.primary().family();
+        let machine = self.machine.machine(address::preferring(family, None))?;
+        self.settings.check_families(machine.address)?;
+        Ok(machine)
+    }
+}
+
 /// Flags of `init` and `join` about this machine.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct MachineFlags {
     /// Name of this machine in the cluster [default: host name].
     #[arg(long)]
     name: Option<String>,
-    /// IP address at which other machines reach this one [default: source address of the route to them].
+    /// IP address at which other machines reach this one; for dual stack, one of each IP family with a comma
+    /// [default: source address of the route to them].
     #[arg(long, value_name = "IP")]
-    advertise_address: Option<IpAddr>,
+    advertise_address: Option<PerFamily<IpAddr>>,
     /// Additional names and IP addresses for the API server's certificate, such as those of a load balancer.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     tls_san: Vec<String>,
@@ -65,17 +76,19 @@ impl MachineFlags {
             .await
     }
 
-    /// This machine. Its address defaults to the source address of the route to `other`.
-    pub(super) fn machine(&self, other: Option<IpAddr>) -> Result<Machine> {
-        let address = self.advertise_address.or_else(|| address::source_address(other));
-        if let Some(address) = address.filter(|address| !address::is_own(*address)) {
+    /// This machine. Its address defaults to the detected one.
+    pub(super) fn machine(&self, detected: Option<IpAddr>) -> Result<Machine> {
+        let addresses = self.advertise_address.or(detected.map(PerFamily::from));
+        let addresses = addresses.context("no route to other machines: set --advertise-address")?;
+        if let Some(address) = addresses.iter().find(|address| !address::is_own(*address)) {
             bail!(
                 "this machine doesn't have the address {address} of --advertise-address; see: ip address"
             );
         }
         Ok(Machine {
             name: self.name.clone().map_or_else(files::own_name, Ok)?,
-            address: address.context("no route to other machines: set --advertise-address")?,
+            address: addresses.primary(),
+            secondary_address: addresses.secondary(),
             ports: Ports::default(),
             tls_san: self.tls_san.clone(),
             dir: files::state(),
@@ -94,7 +107,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         );
     }
     args.machine.preflight(true).await?;
-    args.machine.machine(None)?;
+    args.first_master()?;
     installation::prepare().await?;
     let created = tokio::select! {
         created = create_and_report(&args) => created,
@@ -153,7 +166,7 @@ pub(crate) async fn create_cluster(
 /// Creates the cluster and prints how to use it and how to join it.
 async fn create_and_report(args: &Args) -> Result<()> {
     let mut steps = Steps::start();
-    let machine = args.machine.machine(None)?;
+    let machine = args.first_master()?;
     let (client, masters) = create_cluster(&machine, &args.settings, &mut steps).await?;
     let pki = machine.pki();
     let server = retry::requests(|| create(&client, &masters, Some(&pki), JOIN_STRING_TTL)).await?;

@@ -17,7 +17,7 @@ use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
 use super::shared_certificates::SharedCertificates;
 use super::store_members::StoreMembers;
-use super::{installation, retry};
+use super::{address, installation, ip_families, retry};
 use crate::terminal::{self, Output, Steps};
 
 /// Time for the controllers to sign `cluster-info` with a new token.
@@ -103,7 +103,7 @@ async fn join_and_report(args: &Args, string: JoinString, joined: &mut Joined) -
     let mut steps = Steps::start();
     let ca_pem = discover(&string).await?;
     steps.done("cluster found, certificate authority verified");
-    let machine = args.machine.machine(addresses(&string).next())?;
+    let machine = args.machine.machine(address::source_address(addresses(&string).next()))?;
     let store_urls = addresses(&string).map(|address| url(address, CLIENT_PORT)).collect();
     let cluster = Discovered { string, ca_pem, store_urls };
     join(&machine, &cluster, joined, &mut steps).await?;
@@ -186,6 +186,7 @@ pub(crate) async fn join(
         ..client::Config::default()
     })?;
     let settings = retry::requests(|| Settings::read(&client)).await?;
+    ip_families::check_address(machine.address, settings.service_cluster_ip_range)?;
     let (servers, token) = match string.role {
         Role::Node => (string.servers.clone(), Some(string.token.clone())),
         Role::Server => {

@@ -16,6 +16,7 @@ pub(crate) mod forget;
 pub(crate) mod health;
 pub(crate) mod init;
 pub(crate) mod installation;
+pub(crate) mod ip_families;
 pub(crate) mod join;
 pub(crate) mod join_string;
 mod node_flags;

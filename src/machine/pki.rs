@@ -61,7 +61,9 @@ impl Authorities {
         let own_names = own_names.into_iter().chain(names.dns_names.iter().cloned());
         let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
         let own_ips: Vec<IpAddr> = names.addresses.iter().copied().chain([loopback]).collect();
-        let service_ip = names.services.hosts().next().context("the range of Services is empty")?;
+        // The hosts of an IPv6 range include the address of the network.
+        let service_ip = names.services.hosts().find(|ip| *ip != names.services.network());
+        let service_ip = service_ip.context("the range of Services is empty")?;
         let api = CertSpec {
             cn: "kube-apiserver".to_owned(),
             dns_names: dns_names.chain(own_names.clone()).collect(),
@@ -84,12 +86,17 @@ impl Authorities {
     }
 
     /// Issues the serving certificate of a node's agent.
-    pub(crate) fn issue_node(&self, pki: &Path, name: &str, address: IpAddr) -> Result<()> {
+    pub(crate) fn issue_node(
+        &self,
+        pki: &Path,
+        name: &str,
+        addresses: stdx::PerFamily<IpAddr>,
+    ) -> Result<()> {
         write_public(&pki.join("ca.crt"), self.cluster_pem().as_bytes())?;
         let spec = CertSpec {
             cn: format!("system:node:{name}"),
             dns_names: vec![name.to_owned(), "localhost".to_owned()],
-            ips: vec![address, Ipv4Addr::LOCALHOST.into()],
+            ips: addresses.iter().chain([Ipv4Addr::LOCALHOST.into()]).collect(),
             server: true,
             ..CertSpec::default()
         };

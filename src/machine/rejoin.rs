@@ -63,6 +63,7 @@ pub(crate) async fn run(Args { master }: Args) -> Result<()> {
     let machine = Machine {
         name: files::own_name()?,
         address: api.ip(),
+        secondary_address: None,
         ports: Ports { api: api.port(), ..Ports::default() },
         tls_san: Vec::new(),
         dir: files::state(),

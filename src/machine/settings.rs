@@ -4,9 +4,12 @@
 use anyhow::{Context, Result};
 use client::Client;
 use http::Method;
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use stdx::PerFamily;
+
+use super::ip_families::{self, IpFamilies};
 
 /// Path of the ConfigMaps.
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
@@ -20,14 +23,21 @@ const READERS: [&str; 2] = ["system:bootstrappers", "system:nodes"];
 #[serde(rename_all = "kebab-case")]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct Settings {
-    /// CIDR range of Pod IPs.
+    /// IP families of Pods and Services. With IPv6, the default ranges are fd00:10:244::/56 and fd00:10:96::/112
+    /// [default: those of the ranges].
+    #[arg(long, value_name = "FAMILY")]
+    #[serde(skip)]
+    ip_family: Option<IpFamilies>,
+    /// CIDR range of Pod IPs; for dual stack, one of each IP family with a comma, the primary one first.
     #[arg(long, default_value = "10.244.0.0/16")]
-    #[serde(with = "as_text")]
-    pub cluster_cidr: Ipv4Net,
-    /// CIDR range of Service cluster IPs.
+    #[arg(default_value_if("ip_family", "dual", "10.244.0.0/16,fd00:10:244::/56"))]
+    #[arg(default_value_if("ip_family", "ipv6", "fd00:10:244::/56"))]
+    pub cluster_cidr: PerFamily<IpNet>,
+    /// CIDR range of Service cluster IPs, with the IP families of --cluster-cidr.
     #[arg(long, default_value = "10.96.0.0/16")]
-    #[serde(with = "as_text")]
-    pub service_cluster_ip_range: Ipv4Net,
+    #[arg(default_value_if("ip_family", "dual", "10.96.0.0/16,fd00:10:96::/112"))]
+    #[arg(default_value_if("ip_family", "ipv6", "fd00:10:96::/112"))]
+    pub service_cluster_ip_range: PerFamily<IpNet>,
     /// DNS domain of the cluster.
     #[arg(long, default_value = "cluster.local")]
     pub cluster_domain: String,
@@ -40,21 +50,17 @@ pub(crate) struct Settings {
     pub disable: Vec<String>,
 }
 
-/// Serialises networks in CIDR notation.
-mod as_text {
-    use ipnet::Ipv4Net;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub(super) fn serialize<S: Serializer>(net: &Ipv4Net, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(net)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Ipv4Net, D::Error> {
-        String::deserialize(from)?.parse().map_err(D::Error::custom)
-    }
-}
-
 impl Settings {
+    /// Checks the ranges of a new cluster, and the address of its first master.
+    pub(crate) fn check_families(&self, master: std::net::IpAddr) -> Result<()> {
+        ip_families::check_ranges(
+            self.ip_family,
+            self.cluster_cidr,
+            self.service_cluster_ip_range,
+        )?;
+        ip_families::check_address(master, self.service_cluster_ip_range)
+    }
+
     /// Flags of `trireme server`.
     pub(super) fn server_flags(&self) -> Value {
         let mut flags = self.node_flags();

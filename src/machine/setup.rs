@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use stdx::PerFamily;
 
 use super::files::{self, Flags};
 use super::pki::{Authorities, MasterNames};
@@ -33,6 +34,8 @@ pub(crate) struct Machine {
     pub name: String,
     /// Address at which other machines reach this one.
     pub address: IpAddr,
+    /// Address of the other IP family; without it, the node of a dual-stack cluster detects one.
+    pub secondary_address: Option<IpAddr>,
     pub ports: Ports,
     /// Additional names and IP addresses for the certificates of a master.
     pub tls_san: Vec<String>,
@@ -76,6 +79,11 @@ impl InitialCluster {
 }
 
 impl Machine {
+    pub(crate) fn addresses(&self) -> PerFamily<IpAddr> {
+        let all = [self.address].into_iter().chain(self.secondary_address);
+        PerFamily::first_of(all).expect("there is a primary address")
+    }
+
     /// Directory of certificates.
     pub(crate) fn pki(&self) -> PathBuf {
         files::pki_in(&self.dir)
@@ -106,9 +114,9 @@ impl Machine {
         let ips = ips.iter().filter_map(|ip| ip.parse().ok());
         let names = MasterNames {
             host: self.name.clone(),
-            addresses: [self.address].into_iter().chain(ips).collect(),
+            addresses: self.addresses().iter().chain(ips).collect(),
             dns_names,
-            services: settings.service_cluster_ip_range.into(),
+            services: settings.service_cluster_ip_range.primary(),
             domain: settings.cluster_domain.clone(),
         };
         let authorities = Authorities::open(&self.pki())?;
@@ -143,7 +151,7 @@ impl Machine {
 
     /// Starts `trireme node`, which requests missing certificates with the bootstrap kubeconfig, if there is one.
     pub(crate) fn start_node(&self, settings: &Settings) -> Result<()> {
-        let mut own = json!({"name": self.name, "node-ip": self.address});
+        let mut own = json!({"name": self.name, "node-ip": self.addresses()});
         let bootstrap = self.kubeconfig("bootstrap-kubelet");
         if bootstrap.exists() {
             own["bootstrap-kubeconfig"] = json!(bootstrap);

@@ -22,6 +22,12 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Client = ClusterClient<Channel>;
 
+/// Secures an endpoint. tonic alone would take the brackets of an IPv6 address for a part of the server's name.
+pub(crate) fn with_tls(endpoint: Endpoint, tls: ClientTlsConfig) -> Result<Endpoint> {
+    let tls = tls.domain_name(endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']));
+    Ok(endpoint.tls_config(tls)?)
+}
+
 /// Membership client of a store.
 pub(crate) struct StoreMembers {
     client: Client,
@@ -39,7 +45,7 @@ impl StoreMembers {
             .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
         let mut failed = None;
         for url in urls {
-            let endpoint = Endpoint::from_shared(url.clone())?.tls_config(tls.clone())?;
+            let endpoint = with_tls(Endpoint::from_shared(url.clone())?, tls.clone())?;
             match endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await {
                 Ok(channel) => return Ok(Self { client: ClusterClient::new(channel) }),
                 Err(error) => failed = Some(anyhow::Error::new(error).context(url.clone())),

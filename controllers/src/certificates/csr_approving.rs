@@ -142,7 +142,7 @@ fn owner_of_names(
     request: &Request,
     nodes: &[Arc<Node>],
     api_servers: &[String],
-    services: IpNet,
+    services: &[IpNet],
 ) -> Names {
     let name = request.common_name.strip_prefix(signers::NODE).unwrap_or_default();
     let is_it = |node: &&Arc<Node>| node.metadata.name.as_deref() == Some(name);
@@ -179,13 +179,13 @@ fn owner_of_names(
 
 /// Whether clients expect a Service, the API server or their own machine under a name or address. A
 /// node reports its own addresses, so a report is no proof of ownership.
-fn is_reserved(name: &str, services: IpNet) -> bool {
+fn is_reserved(name: &str, services: &[IpNet]) -> bool {
     if let Ok(ip) = name.parse::<IpAddr>() {
         // Go takes an IPv4-mapped address for the IPv4 address.
         return ip.to_canonical() != ip
             || ip.is_loopback()
             || ip.is_unspecified()
-            || services.contains(&ip);
+            || services.iter().any(|range| range.contains(&ip));
     }
     let name = name.trim_end_matches('.').to_ascii_lowercase();
     let mut labels = name.split('.');
@@ -230,8 +230,9 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         return decide(&ctx, &object, ("Denied", "NodeDeleted", &message)).await;
     }
     if object.spec.signer_name == signers::KUBELET_SERVING {
-        let services = ctx.config.service_cidr;
-        match owner_of_names(&request, &ctx.cache::<Node>().list(), &api_servers(&ctx), services) {
+        let mut services = vec![ctx.config.service_cidr];
+        services.extend(ctx.config.secondary_service_cidr);
+        match owner_of_names(&request, &ctx.cache::<Node>().list(), &api_servers(&ctx), &services) {
             Names::Own => {}
             Names::Unknown => return Ok(retry(&ctx, &object)),
             Names::Foreign(name) => {
@@ -406,7 +407,7 @@ mod tests {
             };
             let (_, request) = request(signers::KUBELET_SERVING, &spec.cn, &spec);
             let owner =
-                owner_of_names(&request, &nodes, &api_servers(&ctx), ctx.config.service_cidr);
+                owner_of_names(&request, &nodes, &api_servers(&ctx), &[ctx.config.service_cidr]);
             assert_eq!(owner == Names::Own, is_own, "{address}");
         }
     }
@@ -422,7 +423,7 @@ mod tests {
             let spec = of_node("n1", ips, dns_names);
             let (_, request) = request(signers::KUBELET_SERVING, "system:node:n1", &spec);
             let services = "10.96.0.0/16".parse().expect("a range");
-            owner_of_names(&request, nodes, &["10.0.0.9".to_owned()], services)
+            owner_of_names(&request, nodes, &["10.0.0.9".to_owned()], &[services])
         };
         let all = [node("n1", "10.0.0.1", "True"), node("n2", "10.0.0.2", "True")];
         assert_eq!(ask(&[[10, 0, 0, 1]], &["n1"], &all), Names::Own);

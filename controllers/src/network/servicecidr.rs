@@ -3,7 +3,7 @@
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key, copy},
-    error::Error,
+    error::{Context, Error},
     watch::Watch,
 };
 use client::Patch;
@@ -95,10 +95,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         finalizers.push(FINALIZER.into());
         return write_finalizers(&ctx, &key, &range, &finalizers).await;
     }
-    let addresses = ctx.cache::<IPAddress>().list();
-    let named = addresses.iter().filter_map(|one| one.metadata.name.as_ref());
-    let addresses: Vec<IpAddr> = named.filter_map(|name| name.parse().ok()).collect();
-    let needed = is_needed(&range, &ctx.cache::<ServiceCIDR>().list(), &addresses);
+    let needed = terminating && has_addresses(&ctx, &range).await?;
     if terminating && !needed {
         finalizers.retain(|one| one != FINALIZER);
         if has_finalizer {
@@ -117,6 +114,21 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
         ctx.update_status(&key, &range).await?;
     }
     Ok(if terminating { Action::RequeueAfter(CHECK_INTERVAL) } else { Action::AwaitChange })
+}
+
+/// Whether addresses need a terminating range. The API server allocates no more of them, but the cache may lack the
+/// last ones, so a list confirms that there are none.
+async fn has_addresses(ctx: &Ctx, range: &ServiceCIDR) -> Result<bool, Error> {
+    let all = ctx.cache::<ServiceCIDR>().list();
+    let parse = |one: &IPAddress| one.metadata.name.as_ref()?.parse::<IpAddr>().ok();
+    let cached: Vec<_> =
+        ctx.cache::<IPAddress>().list().iter().filter_map(|one| parse(one)).collect();
+    if is_needed(range, &all, &cached) {
+        return Ok(true);
+    }
+    let options = client::ListOptions::default();
+    let listed = ctx.client.list::<IPAddress>("", &options).await.context("list IPAddresses")?;
+    Ok(is_needed(range, &all, &listed.items.iter().filter_map(parse).collect::<Vec<_>>()))
 }
 
 async fn write_finalizers(

@@ -1,4 +1,5 @@
-//! Assigns Pod CIDRs: every node gets a subnet of the cluster CIDR for its Pods.
+//! Assigns Pod CIDRs: every node gets a subnet of the cluster CIDR for its Pods, one per IP family.
+//! A node that has a Pod CIDR gets no second one when the cluster gains a family: the API forbids it.
 //!
 //! A single loop assigns them, and it remembers an assignment until the cache contains it, so no
 //! subnet is assigned twice. Subnets are assigned in turn, as upstream's allocator does: a freed
@@ -53,6 +54,13 @@ fn pod_cidr(node: &Node) -> Option<IpNet> {
     node.spec.as_ref()?.pod_cidr.as_deref()?.parse().ok()
 }
 
+/// Pod CIDRs of all IP families, the primary one first.
+fn pod_cidrs(node: &Node) -> impl Iterator<Item = IpNet> {
+    let listed = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
+    pod_cidr(node).into_iter().chain(listed.skip(1).filter_map(|text| text.parse().ok()))
+}
+
+/// Allocator of one IP family.
 struct CidrAllocator {
     /// `--cluster-cidr`.
     range: IpNet,
@@ -69,7 +77,7 @@ impl CidrAllocator {
     fn new(range: IpNet, mask: u8, nodes: &[Arc<Node>]) -> Self {
         let with_part = nodes.iter().filter(|node| pod_cidr(node).is_some());
         let youngest = with_part.max_by_key(|node| age(node));
-        let last = youngest.and_then(|node| pod_cidr(node));
+        let last = youngest.and_then(|node| pod_cidrs(node).find(|cidr| range.contains(cidr)));
         Self { range, mask: mask.max(range.prefix_len()), assigned: HashMap::new(), last }
     }
 
@@ -101,7 +109,7 @@ impl CidrAllocator {
         }
         new.sort_by_key(|node| age(node));
         let existing =
-            nodes.iter().filter_map(|node| pod_cidr(node)).chain(self.assigned.values().copied());
+            nodes.iter().flat_map(|node| pod_cidrs(node)).chain(self.assigned.values().copied());
         let taken: HashSet<IpNet> = existing.flat_map(|cidr| self.occupied(cidr)).collect();
         let subnets = || self.range.subnets(self.mask).into_iter().flatten();
         let (last, start) = (self.last, self.last);
@@ -117,6 +125,18 @@ impl CidrAllocator {
     }
 }
 
+/// Pod CIDRs of all families for the nodes without any; `None` if one of the ranges is exhausted.
+fn plan(
+    allocators: &mut [CidrAllocator],
+    nodes: &[Arc<Node>],
+) -> Vec<(Arc<Node>, Option<Vec<IpNet>>)> {
+    // All allocators record every assignment, so their plans have the same nodes in the same order.
+    let plans: Vec<_> = allocators.iter_mut().map(|allocator| allocator.plan(nodes)).collect();
+    let new = plans.first().into_iter().flatten().enumerate();
+    new.map(|(at, (node, _))| (node.clone(), plans.iter().map(|plan| plan[at].1).collect()))
+        .collect()
+}
+
 fn uid(node: &Node) -> &str {
     node.metadata.uid.as_deref().unwrap_or_default()
 }
@@ -129,8 +149,10 @@ fn age(node: &Node) -> (Option<Timestamp>, String) {
 
 /// Nodes whose Pod CIDR overlaps that of an older node, by name, with the oldest such node.
 fn conflicts(nodes: &[Arc<Node>]) -> HashMap<&str, &Arc<Node>> {
-    let mut all: Vec<(IpNet, &Arc<Node>)> =
-        nodes.iter().filter_map(|node| Some((pod_cidr(node)?.trunc(), node))).collect();
+    let mut all: Vec<(IpNet, &Arc<Node>)> = nodes
+        .iter()
+        .flat_map(|node| pod_cidrs(node).map(move |cidr| (cidr.trunc(), node)))
+        .collect();
     // A network is sorted before those that it contains.
     all.sort_by_key(|(cidr, _)| (cidr.network(), cidr.prefix_len()));
     let mut found: HashMap<&str, &Arc<Node>> = HashMap::new();
@@ -165,7 +187,10 @@ fn network_changes(nodes: &[Arc<Node>]) -> Vec<(Arc<Node>, &'static str, String)
         let shown = shown.filter(|one| one.reason.as_deref() == Some(IN_USE));
         match (conflicts.get(name(node)), shown) {
             (Some(older), None) => {
-                let (cidr, older) = (pod_cidr(node)?, name(older));
+                let overlaps = |own: &IpNet| {
+                    pod_cidrs(older).any(|other| own.contains(&other) || other.contains(own))
+                };
+                let (cidr, older) = (pod_cidrs(node).find(overlaps)?, name(older));
                 let note = format!(
                     "Pod range {cidr} belongs to node {older}. To get another one, stop the agent \
                      of this node, delete its Node object and start the agent again"
@@ -197,10 +222,13 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
             waker.notify_one();
         }
     });
-    let mut allocator =
-        CidrAllocator::new(range, ctx.config.node_cidr_mask, &ctx.cache::<Node>().list());
+    let ranges =
+        [(range, ctx.config.node_cidr_mask)].into_iter().chain(ctx.config.secondary_cluster_cidr);
+    let mut allocators: Vec<_> = ranges
+        .map(|(range, mask)| CidrAllocator::new(range, mask, &ctx.cache::<Node>().list()))
+        .collect();
     loop {
-        let pass = Box::pin(update(&ctx, &mut allocator));
+        let pass = Box::pin(update(&ctx, &mut allocators));
         let Some(is_done) = shutdown.guard(pass).await else { return Ok(()) };
         tokio::select! {
             () = shutdown.triggered() => return Ok(()),
@@ -211,13 +239,13 @@ async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
 }
 
 /// Assigns missing Pod CIDRs and reports conflicts; returns false if a request has to be repeated.
-async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
+async fn update(ctx: &Ctx, allocators: &mut [CidrAllocator]) -> bool {
     let began = Instant::now();
     let nodes = ctx.cache::<Node>().list();
     let mut planned = Vec::new();
-    for (node, cidr) in allocator.plan(&nodes) {
-        match cidr {
-            Some(cidr) => planned.push((node, cidr)),
+    for (node, cidrs) in plan(allocators, &nodes) {
+        match cidrs {
+            Some(cidrs) => planned.push((node, cidrs)),
             None => {
                 let note = format!("Node {} status is now: CIDRNotAvailable", name(&node));
                 ctx.normal(&*node, "CIDRNotAvailable", &note);
@@ -226,11 +254,14 @@ async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
     }
     let changes = network_changes(&nodes);
     let pause = pause_after(began.elapsed());
-    let assigned = parallel::all(planned.iter().map(|(node, cidr)| assign(ctx, name(node), *cidr)));
+    let assigned =
+        parallel::all(planned.iter().map(|(node, cidrs)| assign(ctx, name(node), cidrs)));
     let mut is_done = true;
-    for ((node, cidr), result) in planned.iter().zip(assigned.await) {
+    for ((node, cidrs), result) in planned.iter().zip(assigned.await) {
         match result {
-            Ok(()) => allocator.record(node, *cidr),
+            Ok(()) => {
+                allocators.iter_mut().zip(cidrs).for_each(|(one, cidr)| one.record(node, *cidr));
+            }
             Err(error) => {
                 let error = stdx::chain(&error);
                 tracing::warn!(node = name(node), error, "Pod CIDR not assigned");
@@ -245,9 +276,10 @@ async fn update(ctx: &Ctx, allocator: &mut CidrAllocator) -> bool {
     is_done
 }
 
-async fn assign(ctx: &Ctx, node: &str, cidr: IpNet) -> Result<(), Error> {
+async fn assign(ctx: &Ctx, node: &str, cidrs: &[IpNet]) -> Result<(), Error> {
+    let cidrs: Vec<String> = cidrs.iter().map(ToString::to_string).collect();
     // The API server rejects a change of an existing Pod CIDR, so a node keeps the one it has.
-    let body = json!({"spec": {"podCIDR": cidr.to_string(), "podCIDRs": [cidr.to_string()]}});
+    let body = json!({"spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}});
     let key = Key::new("", node);
     let sent = ctx.client.patch::<Node>("", node, Patch::Strategic(body)).await;
     if let Some(written) = sent.ignore_not_found("assign a pod CIDR")? {
@@ -321,6 +353,26 @@ mod tests {
         assert_eq!(assigned(&mut allocator, &nodes), ["b 10.0.1.0/24", "c none"]);
         // The cache doesn't contain the assignment to node b yet.
         assert_eq!(assigned(&mut allocator, &nodes), ["c none"]);
+    }
+
+    #[test]
+    fn a_new_node_gets_a_subnet_of_each_family_or_none() {
+        let both = json!({"podCIDR": "10.0.1.0/24", "podCIDRs": ["10.0.1.0/24", "fd00::/64"]});
+        let nodes = [
+            registered("single", 0, json!("10.0.0.0/24")),
+            Arc::new(node("dual", json!({"spec": both}))),
+            registered("a", 1, Value::Null),
+            registered("b", 2, Value::Null),
+        ];
+        let mut allocators = [("10.0.0.0/16", 24), ("fd00::/63", 64)]
+            .map(|(range, mask)| CidrAllocator::new(net(range), mask, &[]));
+        let planned = plan(&mut allocators, &nodes);
+        let planned: Vec<_> =
+            planned.iter().map(|(node, cidrs)| (name(node), cidrs.clone())).collect();
+        assert_eq!(
+            planned,
+            [("a", Some(vec![net("10.0.2.0/24"), net("fd00:0:0:1::/64")])), ("b", None)]
+        );
     }
 
     #[test]
