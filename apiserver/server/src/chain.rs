@@ -232,7 +232,7 @@ async fn admitted(
 async fn authorized(
     server: Arc<ServerState>,
     mut request: Authenticated,
-    info: RequestInfo,
+    mut info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
     if let Err(status) = server.access.authorize(&request.user, &info).await {
@@ -252,6 +252,7 @@ async fn authorized(
             aggregation::proxy::serve(&server.aggregation, &server.config, &service, request);
         return Box::pin(passing).await.unwrap_or_else(|status| respond::failure(form, &status));
     }
+    crate::policy_views::redirect(&mut info);
     let config = &server.config.runtime_config;
     if info.is_resource
         && request.peer.addr.is_some()

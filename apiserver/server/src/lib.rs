@@ -30,6 +30,7 @@ mod shared_events;
 
 mod answer;
 mod call;
+mod policy_views;
 mod rest;
 mod selector_index;
 

@@ -35,6 +35,8 @@ pub(crate) struct RequestInfo {
     /// Path after the subresource, as in `pods/x/proxy/some/path`.
     pub rest: String,
     pub query: Query,
+    /// Objects are reduced to their [views](api::policy_views).
+    pub is_policy_view: bool,
 }
 
 /// Decoded query parameters.

@@ -48,6 +48,10 @@ const MAX_REPEATED_WAIT: Duration = Duration::from_secs(2);
 /// Representations that a kind supports.
 pub(crate) fn offer(kind: &Kind, info: &RequestInfo) -> Offer {
     let watch = info.verb == Verb::Watch;
+    if info.is_policy_view {
+        // The cache of objects in protobuf has them whole.
+        return Offer { protobuf: false, yaml: false, metadata: false, tables: false, watch };
+    }
     let tables = !kind.is_built_in()
         || match info.subresource {
             Subresource::None => kind.resource.allows("get"),

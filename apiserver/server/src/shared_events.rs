@@ -29,6 +29,7 @@ pub(crate) struct Key {
     pub shape: Shape,
     pub is_beta: bool,
     pub include: Include,
+    pub is_policy_view: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

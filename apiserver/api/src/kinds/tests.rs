@@ -71,12 +71,11 @@ fn kinds_and_fields_without_effect_are_warned_about_and_documented() {
             "docs/reference/limitations.md lacks {listed}"
         );
     }
-    let policy = Gvk { group: "networking.k8s.io", version: "v1", kind: "NetworkPolicy" };
-    let wanted =
-        "NetworkPolicy has no effect in this cluster: all traffic between Pods is let through";
-    let (old, new) = (json!({"spec": {}}), json!({"spec": {"ingress": []}}));
-    assert_eq!(warnings::object(policy, &old, None), [wanted]);
-    assert_eq!(warnings::object(policy, &new, Some(&old)), [wanted]);
+    let class = Gvk { group: "resource.k8s.io", version: "v1", kind: "DeviceClass" };
+    let (old, new) = (json!({"spec": {}}), json!({"spec": {"selectors": []}}));
+    for found in [warnings::object(class, &old, None), warnings::object(class, &new, Some(&old))] {
+        assert!(found[0].starts_with("DeviceClass has no effect in this cluster: "), "{found:?}");
+    }
 
     let service = Gvk { group: "", version: "v1", kind: "Service" };
     let ranges = json!({"spec": {"loadBalancerSourceRanges": ["10.0.0.0/8"]}});

@@ -109,6 +109,9 @@ impl Nodes {
             ("certificates.k8s.io", "podcertificaterequests") => {
                 Some(self.pod_certificate_requests(node, wanted).await)
             }
+            (api::policy_views::GROUP, resource) => api::policy_views::source_group(resource)
+                .filter(|_| matches!(wanted.verb, "list" | "watch"))
+                .map(|_| Decision::Allow(String::new())),
             ("", "nodes") => own_node(node, wanted),
             ("", "pods") => self.pods(node, wanted).await,
             _ => None,

@@ -14,9 +14,15 @@ const CHUNK: usize = 500;
 
 pub(crate) async fn list(call: &Call) -> Result<Answer, Status> {
     let options = ListOptions::parse(&call.info, false)?;
-    let page = read(call, &options).await?;
+    let mut page = read(call, &options).await?;
     if let Some(control) = &call.server.flow_control {
         control.costs.observe(&call.info, &page);
+    }
+    if call.info.is_policy_view {
+        for (stored, _) in &mut page.items {
+            *stored = crate::policy_views::reduce(stored)?;
+            tokio::task::consume_budget().await;
+        }
     }
     Ok(Answer { code: 200, payload: Payload::List(page) })
 }

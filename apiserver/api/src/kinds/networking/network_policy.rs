@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     fields::{get, has, integer, is_empty, list, list_mut, object_mut, set_if_null, text, texts},
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
     shared::{addresses, label_selector},
     status::{Errors, Path},
@@ -21,7 +21,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update: |new, _, errors| validate_create(new, errors),
     cells,
-    no_effect: Some(NoEffect::object("all traffic between Pods is let through")),
     ..KindDef::DEFAULT
 };
 

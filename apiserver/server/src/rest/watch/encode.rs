@@ -24,6 +24,7 @@ pub(super) struct Encoder {
     kind: Arc<kind::Kind>,
     form: Form,
     include: Include,
+    is_policy_view: bool,
     shared: Arc<SharedEvents>,
     /// No event was encoded yet: only the first Table has column definitions.
     first: Mutex<bool>,
@@ -41,7 +42,14 @@ impl Encoder {
             "Object" => Include::Object,
             _ => Include::Metadata,
         };
-        Self { kind, form, include, shared, first: Mutex::new(true) }
+        Self {
+            kind,
+            form,
+            include,
+            is_policy_view: info.is_policy_view,
+            shared,
+            first: Mutex::new(true),
+        }
     }
 
     /// Encodes an event, or returns the bytes that another watcher has encoded.
@@ -58,6 +66,7 @@ impl Encoder {
             shape: self.form.shape,
             is_beta: self.form.is_beta,
             include: self.include,
+            is_policy_view: self.is_policy_view,
         };
         self.shared.get(key, || self.event(kind, value, event.revision))
     }
@@ -68,18 +77,22 @@ impl Encoder {
 
     /// Appends an event to a frame.
     pub(super) fn append(&self, out: &mut BytesMut, kind: Kind, value: &[u8], revision: i64) {
-        if !self.is_plain() {
+        if !self.is_plain() || self.is_policy_view {
             return out.put_slice(&self.event(kind, value, revision));
         }
-        begin_event(out, kind);
-        document::append(out, value, revision);
-        out.put_slice(b"}\n");
+        append_plain(out, kind, value, revision);
     }
 
     fn event(&self, kind: Kind, value: &[u8], revision: i64) -> Bytes {
+        let view = match self.is_policy_view.then(|| crate::policy_views::reduce(value)).transpose()
+        {
+            Ok(view) => view,
+            Err(status) => return self.error(&status),
+        };
+        let value = view.as_deref().unwrap_or(value);
         if self.is_plain() {
             let mut out = BytesMut::with_capacity(value.len() + EVENT_OVERHEAD_BYTES);
-            self.append(&mut out, kind, value, revision);
+            append_plain(&mut out, kind, value, revision);
             return out.freeze();
         }
         if self.form
@@ -167,6 +180,12 @@ impl Encoder {
         out.push(b'\n');
         out.into()
     }
+}
+
+fn append_plain(out: &mut BytesMut, kind: Kind, value: &[u8], revision: i64) {
+    begin_event(out, kind);
+    document::append(out, value, revision);
+    out.put_slice(b"}\n");
 }
 
 /// Appends the JSON of an event up to its object.
