@@ -12,7 +12,7 @@ use crate::process_setup::ProcessFlags;
 use crate::{
     apiserver, certs, completion, config_file, controllers, dev, dns, doctor, env, host, image,
     kubeconfig, machine, metrics, node, proxy, scheduler, server, snapshot, status, store,
-    terminal, token, version,
+    terminal, token, version, why,
 };
 
 /// Default filter for noisy targets: openraft warns of every late heartbeat and every failed connection to a member,
@@ -117,6 +117,7 @@ pub(crate) enum Command {
     Env(env::Args),
     Kubeconfig(kubeconfig::Args),
     Doctor(doctor::Args),
+    Why(why::Args),
     Host(host::Args),
     Image(image::Args),
     Token(token::Args),
@@ -169,6 +170,7 @@ impl Command {
             Self::Env(args) => env::run(&args).await,
             Self::Kubeconfig(args) => kubeconfig::run(args).await,
             Self::Doctor(args) => Box::pin(doctor::run(args)).await,
+            Self::Why(args) => Box::pin(why::run(args)).await,
             Self::Host(args) => host::run(args).await,
             Self::Image(args) => image::run(args).await,
             Self::Token(args) => token::run(args).await,

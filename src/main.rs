@@ -31,6 +31,7 @@ mod target_cluster;
 mod terminal;
 mod token;
 mod version;
+mod why;
 
 use std::{process::ExitCode, time::Duration};
 
