@@ -316,7 +316,7 @@ fn agent(
     });
     let shutdown = shutdown.clone();
     Ok(stdx::task::spawn("agent", async move {
-        let links = agent::Links { peers, ports };
+        let links = agent::Links { peers, ports, policies: None };
         let agent = Box::pin(agent::run(config, client, links, runtime, shutdown));
         agent.await.context("agent stopped")
     }))

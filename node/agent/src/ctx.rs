@@ -10,6 +10,7 @@ use crate::node::resources::NodeResources;
 use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::downward_api::DownwardApiContext;
 use crate::pod::host_port::HostPorts;
+use crate::pod::network_policy::NetworkPolicies;
 use crate::resource_list::ResourceList;
 use crate::stats::NodeUsage;
 use crate::volume::csi::drivers::Drivers;
@@ -33,6 +34,7 @@ pub(crate) struct Ctx {
     /// The pod network. Without one, Pods get addresses from `ip_allocator` that nothing routes to.
     pub(crate) network: Option<Network>,
     pub(crate) host_ports: Option<Arc<dyn HostPorts>>,
+    pub(crate) policies: Option<Arc<dyn NetworkPolicies>>,
     pub(crate) ip_allocator: IpAllocator,
     pub(crate) events: Events,
     /// Services, for the environment variables of containers.

@@ -47,6 +47,7 @@ pub use error::{Error, Result};
 pub use images::credentials::of_node as node_credentials;
 pub use node_shutdown::config::GracefulShutdown;
 pub use pod::host_port::{HostPort, HostPorts};
+pub use pod::network_policy::{NetworkPolicies, StartingPod};
 pub use pod_logs::{LogConfig, remove_pod_logs};
 pub use resource_config::{EvictionConfig, Reservation, ResourceConfig};
 pub use run::{Links, run};

@@ -84,6 +84,9 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
         network.teardown_pod(uid).await?;
         crate::pod::networking::remove_netns(&ctx.config.netns_dir.join(uid)).await?;
     }
+    if let Some(policies) = &ctx.policies {
+        policies.remove(uid);
+    }
     if ctx.config.create_files {
         volume::remove(ctx, uid).await?;
     }

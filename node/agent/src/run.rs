@@ -17,6 +17,7 @@ use crate::node_shutdown::state::NodeShutdown;
 use crate::pod::admission::NodeCapacity;
 use crate::pod::host_port::HostPorts;
 use crate::pod::manager::PodManager;
+use crate::pod::network_policy::NetworkPolicies;
 use crate::pod::workers::PodWorkers;
 use crate::pod::{lease_expiry, single_instance};
 use crate::server::Server;
@@ -57,6 +58,8 @@ pub struct Links {
     pub peers: Option<Informers>,
     /// Forwards host ports. Without it, `hostPort` has no effect.
     pub ports: Option<Arc<dyn HostPorts>>,
+    /// Without it, network policies have no effect.
+    pub policies: Option<Arc<dyn NetworkPolicies>>,
 }
 
 /// Runs a node's agent until `shutdown`. Pods keep running after that.
@@ -284,6 +287,7 @@ async fn context(
         min_oom_score_adj: machine::min_oom_score_adj(),
         resources: NodeResources::new(&config, &runtime),
         host_ports: links.ports,
+        policies: links.policies,
         csi: Drivers::default(),
         devices: crate::device_plugins::open(&config, shutdown),
         shutdown: shutdown.clone(),
@@ -353,6 +357,9 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
         ports.complete();
     }
     let manager = &workers.manager;
+    if let Some(policies) = &ctx.policies {
+        policies.complete(&manager.unclaimed_uids() | &manager.uids());
+    }
     let after_orphans = async {
         orphaned_pods::remove(ctx.clone(), manager, |uid| static_pods.may_have(uid)).await;
         tracing::info!(node = ctx.config.name, pods = pods.len(), "agent started");

@@ -19,6 +19,7 @@ mod image_pull;
 pub(crate) mod lease_expiry;
 mod lifecycle_hooks;
 pub(crate) mod manager;
+pub(crate) mod network_policy;
 pub(crate) mod networking;
 mod placement;
 pub(crate) mod plan;

@@ -31,6 +31,7 @@ pub(crate) enum FailureReason {
     /// The container could run twice in the cluster if it started before the node's Lease is
     /// renewed.
     WaitingForNodeLease,
+    WaitingForNetworkPolicy,
     CreateContainerConfigError,
     CreateContainerError,
     RunContainerError,
@@ -47,6 +48,7 @@ impl FailureReason {
             Self::ErrImagePull => "ErrImagePull",
             Self::ImagePullBackOff => "ImagePullBackOff",
             Self::WaitingForNodeLease => "WaitingForNodeLease",
+            Self::WaitingForNetworkPolicy => "WaitingForNetworkPolicy",
             Self::CreateContainerConfigError => "CreateContainerConfigError",
             Self::CreateContainerError => "CreateContainerError",
             Self::RunContainerError => "RunContainerError",

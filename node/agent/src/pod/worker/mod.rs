@@ -13,6 +13,7 @@
 
 mod admission;
 mod logs;
+mod network_policy;
 mod node_shutdown;
 mod steps;
 
@@ -113,7 +114,7 @@ impl Worker {
         }
         networking::open_host_ports(&ctx, &handle.id, &pod, &state.ips);
         let (client, shutdown) = (ctx.client.clone(), ctx.shutdown.clone());
-        Self {
+        let worker = Self {
             status_writer: StatusWriter::new(client, handle.id.clone(), &pod, shutdown),
             step_failures: stdx::FailureLog::new(format!("sync of pod {}", handle.id)),
             began: (now, timestamps::elapsed(state.started_at)),
@@ -129,7 +130,9 @@ impl Worker {
             probes: Probes::default(),
             pulls: JoinSet::new(),
             steps_paused_until: None,
-        }
+        };
+        worker.update_network_policy();
+        worker
     }
 
     fn view(&self) -> View<'_> {
@@ -242,6 +245,9 @@ impl Worker {
                 Arc::new(resize::with_resources(&updates.pod, &self.pod))
             };
             self.desired = updates.pod;
+            if is_relabeled {
+                self.update_network_policy();
+            }
         }
         if updates.status_lost {
             self.status_writer.reset();

@@ -104,6 +104,7 @@ impl Worker {
         self.ctx.events.pod(&self.pod, Type::Normal, "SandboxChanged", note);
         self.ctx.runtime.stop_pod_sandbox(id).await?;
         networking::detach(&self.ctx, &self.handle.id, &self.pod).await?;
+        self.remove_network_policy();
         self.refresh().await;
         Ok(())
     }
@@ -123,6 +124,9 @@ impl Worker {
             Ok(None) => return,
             Err(error) => return self.image_failed(kind, name, error),
         };
+        if !Box::pin(self.enforce_network_policy(name)).await {
+            return;
+        }
         let lease = match single_instance::bind_to_lease(&ctx, &handle, &pod).await {
             Ok(lease) => lease,
             Err(error) => {
@@ -347,6 +351,7 @@ impl Worker {
             sandbox.ready = false;
         }
         networking::detach(&self.ctx, &self.handle.id, &self.pod).await?;
+        self.remove_network_policy();
         // Reads the termination messages, which are in the Pod's directory.
         self.refresh().await;
         if self.ctx.config.create_files {
