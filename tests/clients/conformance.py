@@ -26,12 +26,21 @@ class Suite:
     # Ginkgo's expression of the labels of its tests.
     labels: str
     kills_masters: bool = False
+    # Source files of its tests, where labels don't tell them from others.
+    files: tuple[str, ...] = ()
+    # Further flags of `trireme dev`.
+    flags: tuple[str, ...] = ()
 
 
 SUITES = {
     "conformance": Suite("Conformance"),
     "failover": Suite("Conformance", kills_masters=True),
     "node": Suite("NodeConformance && !Conformance"),
+    "dual-stack": Suite(
+        "!(Feature: containsAny SCTPConnectivity)",
+        files=("network/dual_stack.go", "network/service_cidrs.go"),
+        flags=("--ip-family=dual",),
+    ),
 }
 ORACLES = Path(os.environ.get("ORACLES") or Path.home() / ".cache/trireme-oracles")
 PROGRAMS = ORACLES / "bin"
@@ -87,7 +96,7 @@ def run(context: Context) -> tuple[int, int]:
 def run_suite(context: Context, name: str) -> collections.Counter[str]:
     suite, record = SUITES[name], Path(context.cache, "conformance", f"{name}.json")
     results = json.loads(record.read_text()) if context.arguments.keep and record.exists() else {}
-    selection = [f"--label-filter={suite.labels}"]
+    selection = [f"--label-filter={suite.labels}", *(f"--focus-file={file}" for file in suite.files)]
     selection += [f"--focus={re.escape(part)}" for part in context.arguments.filter.split("|") if part]
     selection += [f"--skip={re.escape(test)}$" for test, result in results.items() if result == "passed"]
     # The report of a run doesn't tell tests that were left out from those that it never reached.
@@ -96,7 +105,7 @@ def run_suite(context: Context, name: str) -> collections.Counter[str]:
     if not selected:
         return collections.Counter()
     print(f"==> {name}: {len(selected)} tests; their output: {context.directory}/output.txt", flush=True)
-    with Cluster(context, nodes=2, flags=FLAGS) as cluster:
+    with Cluster(context, nodes=2, flags=[*FLAGS, *suite.flags]) as cluster:
         conformance_registry.serve(images(context.cache), Path(cluster.directory))
         limits = [f"--procs={context.arguments.processes}", f"--timeout={context.arguments.minutes}m"]
         tests = start(context, [*limits, *selection], [f"--kubeconfig={cluster.environment['KUBECONFIG']}"])
