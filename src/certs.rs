@@ -195,7 +195,7 @@ fn settings(cert_dir: &Path, kubeconfigs: &[PathBuf]) -> Result<Option<Settings>
     let Some((name, kubeconfig)) = node else { return Ok(None) };
     let serving = cert_dir.join("kubelet.crt");
     let pem = std::fs::read(&serving).with_context(|| serving.display().to_string())?;
-    let ip = Certificate::from_pem(&pem)?.ips.first().copied();
+    let ip = stdx::PerFamily::first_of(Certificate::from_pem(&pem)?.ips);
     let ip = ip.with_context(|| format!("{} has no IP address", serving.display()))?;
     let cert_dir = cert_dir.to_owned();
     Ok(Some(Settings { name, ip, cert_dir, kubeconfig, proxy_kubeconfig, bootstrap_kubeconfig }))

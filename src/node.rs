@@ -5,17 +5,19 @@ pub(crate) mod certificates;
 pub(crate) mod container_runtime;
 mod logs;
 mod oci_runtime;
+pub(crate) mod pod_network;
 pub(crate) mod registration;
 mod resources;
 mod shutdown;
 
 use anyhow::{Context, Result, bail};
 use client::{Client, Informers};
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::PerFamily;
 use stdx::Shutdown;
 use stdx::tls::{ClientAuth, ServerTls};
 use tokio::task::JoinHandle;
@@ -40,9 +42,10 @@ pub(crate) struct Args {
     /// Name of the Node object [default: host name].
     #[arg(long)]
     name: Option<String>,
-    /// IP address of the node [default: source address of the route to the API servers].
+    /// IP address of the node, or one of each IP family with a comma [default: for each family of --cluster-cidr, the
+    /// source address of the route to the API servers, else of the default route].
     #[arg(long)]
-    node_ip: Option<Ipv4Addr>,
+    node_ip: Option<PerFamily<IpAddr>>,
     /// HTTPS port of the agent.
     #[arg(long, default_value_t = AGENT_PORT)]
     port: u16,
@@ -82,12 +85,14 @@ pub(crate) struct Args {
     /// DNS domain of the cluster.
     #[arg(long, default_value = "cluster.local")]
     cluster_domain: String,
-    /// CIDR range of Pod IPs.
+    /// CIDR range of Pod IPs, or one of each IP family with a comma.
     #[arg(long, default_value = "10.244.0.0/16")]
-    cluster_cidr: Ipv4Net,
-    /// CIDR range of Service cluster IPs.
+    cluster_cidr: PerFamily<IpNet>,
+    /// CIDR range of Service cluster IPs, or one of each IP family with a comma.
     #[arg(long, default_value = "10.96.0.0/16")]
-    service_cluster_ip_range: Ipv4Net,
+    service_cluster_ip_range: PerFamily<IpNet>,
+    #[command(flatten)]
+    network: pod_network::NetworkArgs,
     /// Failure detection timeouts: fast, or upstream for the Kubernetes defaults.
     #[arg(long, default_value = "upstream")]
     profile: String,
@@ -141,24 +146,28 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 const RESOLVED_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 impl Args {
-    /// The node's IP address; loopback on a machine without a network.
-    fn address(&self) -> Ipv4Addr {
-        let routed = || {
+    /// The node's IP addresses; loopback on a machine without a network.
+    fn addresses(&self) -> PerFamily<IpAddr> {
+        let server = || {
             let known = [Some(&self.kubeconfig), self.bootstrap_kubeconfig.as_ref()];
             let mut known = known.into_iter().flatten().filter(|path| path.exists());
             let servers = client::kubeconfig::load(known.next()?).ok()?.servers;
-            let server = servers.first()?.host_str()?.parse().ok();
-            match address::source_address(server)? {
-                IpAddr::V4(ip) => Some(ip),
-                IpAddr::V6(_) => None,
-            }
+            servers.first()?.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok()
         };
-        self.node_ip.or_else(routed).unwrap_or(Ipv4Addr::LOCALHOST)
+        let server = server();
+        let routed = |family| PerFamily::from(address::preferring(family, server)?).get(family);
+        // As for the kubelet, an unspecified address selects only the family.
+        let given = self.node_ip.iter().flat_map(PerFamily::iter);
+        let given = given.filter_map(|ip| {
+            if ip.is_unspecified() { routed(stdx::HasFamily::family(ip)) } else { Some(ip) }
+        });
+        let all = given.chain(self.cluster_cidr.families().filter_map(routed));
+        PerFamily::first_of(all).unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
     fn cluster_dns(&self) -> Vec<IpAddr> {
         match self.cluster_dns.as_slice() {
-            [] => vec![controllers::dns_address(self.service_cluster_ip_range.into())],
+            [] => vec![controllers::dns_address(self.service_cluster_ip_range.primary())],
             given => given.to_vec(),
         }
     }
@@ -189,6 +198,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                     .to_string_lossy()
                     .into(),
             };
+            args.network.check(&args.container_runtime.runtime)?;
             crate::process_setup::protect_from_oom_killer();
             close_to_other_users(&args.root_dir)?;
             let runtime = runtime_config(&name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
@@ -246,7 +256,7 @@ fn certificate_settings(args: &Args, name: &str) -> certificates::Settings {
     let beside = Some(beside).filter(|path| args.bootstrap_kubeconfig.is_some() || path.exists());
     certificates::Settings {
         name: name.to_owned(),
-        ip: args.address().into(),
+        ip: args.addresses(),
         cert_dir: args.cert_dir.clone(),
         kubeconfig: args.kubeconfig.clone(),
         proxy_kubeconfig: args.proxy_kubeconfig.clone().or(beside),
@@ -276,10 +286,12 @@ fn agent(
     let runtime = args.oci.apply(&args.container_runtime.runtime, runtime)?;
     let runtime = args.container_runtime.open(runtime)?;
     let simulated = args.container_runtime.runtime == "simulated";
-    let mut config = agent::Config::new(name, args.address().into(), &args.root_dir);
+    let addresses = args.addresses();
+    let mut config = agent::Config::new(name, addresses.primary(), &args.root_dir);
+    config.secondary_node_ip = addresses.secondary();
     config.kubelet_dir.clone_from(&args.kubelet_dir);
     config.netns_dir = args.run_dir.join(name).join("netns");
-    config.listen = Some(SocketAddr::new(args.address().into(), args.port));
+    config.listen = Some(SocketAddr::new(config.node_ip, args.port));
     config.tls = Some(server_tls(&args.cert_dir));
     config.server_access = agent::ServerAccess {
         anonymous_auth: args.anonymous_auth,
@@ -310,10 +322,8 @@ fn agent(
         config.images.identity = Some(args.kubeconfig.clone());
         config.labels.insert(controllers::METRICS_NODE_LABEL.into(), "true".into());
     }
-    config.network = (!simulated).then_some(agent::NetworkConfig {
-        cluster_cidr: args.cluster_cidr,
-        service_cidr: args.service_cluster_ip_range,
-    });
+    config.network =
+        (!simulated).then(|| args.network.config(args.cluster_cidr, args.service_cluster_ip_range));
     let shutdown = shutdown.clone();
     Ok(stdx::task::spawn("agent", async move {
         let links = agent::Links { peers, ports, policies: None };
@@ -327,12 +337,14 @@ struct Ports(proxy::HostPorts);
 
 impl agent::HostPorts for Ports {
     fn set(&self, uid: &str, ports: Vec<agent::HostPort>) {
-        let ports = ports.into_iter().map(|port| proxy::HostPort {
-            host_ip: port.host_ip,
-            protocol: port.protocol,
-            host_port: port.host_port,
-            pod_ip: port.pod_ip,
-            container_port: port.container_port,
+        let ports = ports.into_iter().filter_map(|port| {
+            Some(proxy::HostPort {
+                host_ip: ipv4(PerFamily::from(port.host_ip))?,
+                protocol: port.protocol,
+                host_port: port.host_port,
+                pod_ip: ipv4(PerFamily::from(port.pod_ip))?,
+                container_port: port.container_port,
+            })
         });
         self.0.set(uid, ports.collect());
     }
@@ -342,6 +354,11 @@ impl agent::HostPorts for Ports {
     }
 }
 
+/// The value for the service proxy, which knows only IPv4.
+fn ipv4<T: stdx::HasFamily + ToString, V4: std::str::FromStr>(all: PerFamily<T>) -> Option<V4> {
+    all.get(stdx::IpFamily::V4)?.to_string().parse().ok()
+}
+
 /// Starts the service proxy.
 fn proxy(
     args: &Args,
@@ -349,12 +366,14 @@ fn proxy(
     (informers, ports): (Informers, proxy::HostPorts),
     shutdown: &Shutdown,
 ) -> JoinHandle<Result<()>> {
+    let address: Ipv4Addr = ipv4(args.addresses()).unwrap_or(Ipv4Addr::LOCALHOST);
+    let pods: ipnet::Ipv4Net = ipv4(args.cluster_cidr).unwrap_or_default();
     let config = proxy::Config {
         // A range that overlaps the node's network, such as the default one, must not cut it off.
-        service_cidr: Some(args.service_cluster_ip_range)
-            .filter(|range| !range.contains(&args.address())),
+        service_cidr: ipv4(args.service_cluster_ip_range)
+            .filter(|range: &ipnet::Ipv4Net| !range.contains(&address)),
         state_file: Some(args.root_dir.join("proxy-rules.json")),
-        ..proxy::Config::new(name, args.address(), args.cluster_cidr)
+        ..proxy::Config::new(name, address, pods)
     };
     let shutdown = shutdown.clone();
     stdx::task::spawn("proxy", async move {

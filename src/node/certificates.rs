@@ -57,8 +57,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(25), Duration:
 pub(crate) struct Settings {
     /// Name of the Node object.
     pub name: String,
-    /// IP address of the node.
-    pub ip: IpAddr,
+    /// IP addresses of the node.
+    pub ip: stdx::PerFamily<IpAddr>,
     /// Directory of the serving certificate and of the authority's certificate.
     pub cert_dir: PathBuf,
     /// Kubeconfig of the agent.
@@ -392,7 +392,7 @@ impl Certificates {
             cn: format!("system:node:{name}"),
             organizations: vec![NODES_GROUP.to_owned()],
             dns_names: vec![name.clone()],
-            ips: vec![*ip],
+            ips: ip.iter().collect(),
             server: true,
             ..CertSpec::default()
         };

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use stdx::PerFamily;
 
 /// Intervals of heartbeats, and times that follow from them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,9 +64,14 @@ impl Profile {
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
     /// CIDR of the Pods of all nodes.
-    pub cluster_cidr: ipnet::Ipv4Net,
+    pub cluster_cidr: PerFamily<ipnet::IpNet>,
     /// CIDR of cluster IPs.
-    pub service_cidr: ipnet::Ipv4Net,
+    pub service_cidr: PerFamily<ipnet::IpNet>,
+    /// Whether cluster IPs get the routes that the built-in service proxy needs.
+    pub routes_services: bool,
+    pub routing: network::Routing,
+    /// CNI plugins that connect Pods in place of the built-in network.
+    pub cni: Option<network::plugins::Config>,
 }
 
 /// Access of clients to the HTTPS server.
@@ -145,6 +151,8 @@ pub struct Config {
     /// Name of the Node object.
     pub name: String,
     pub node_ip: IpAddr,
+    /// Address of the other IP family, on a dual-stack node.
+    pub secondary_node_ip: Option<IpAddr>,
     /// Directory of the Pods' volumes and files.
     pub data_dir: PathBuf,
     /// Directory of PersistentVolumes that the node provisions.
@@ -205,6 +213,7 @@ impl Config {
         Self {
             name: name.to_owned(),
             node_ip,
+            secondary_node_ip: None,
             data_dir: dir.join("agent"),
             volumes_dir: dir.join("volumes"),
             kubelet_dir: dir.join("kubelet"),
@@ -251,6 +260,19 @@ impl Config {
     /// Maximum grace period of Pods with self-fencing, which ends when the Lease expires.
     pub(crate) fn stop_before_expiry(&self) -> Duration {
         self.self_fencing().unwrap_or_default() / 5
+    }
+
+    pub fn node_ips(&self) -> PerFamily<IpAddr> {
+        let all = std::iter::once(self.node_ip).chain(self.secondary_node_ip);
+        PerFamily::first_of(all).unwrap_or(self.node_ip.into())
+    }
+
+    pub(crate) fn cni(&self) -> Option<&network::plugins::Config> {
+        self.network.as_ref()?.cni.as_ref()
+    }
+
+    pub(crate) fn network_dir(&self) -> PathBuf {
+        self.data_dir.join("network")
     }
 
     pub(crate) fn pod_dir(&self, uid: &str) -> PathBuf {

@@ -30,9 +30,10 @@ pub(crate) struct Ctx {
     /// Read once, because that starts a process. Its name is the scheme of container ids in statuses.
     pub(crate) runtime_version: runtime::Version,
     /// Range of the Pods' addresses; `None` on a node that was never registered.
-    pub(crate) pod_cidr: Option<ipnet::Ipv4Net>,
+    pub(crate) pod_cidr: Option<stdx::PerFamily<ipnet::IpNet>>,
     /// The pod network. Without one, Pods get addresses from `ip_allocator` that nothing routes to.
     pub(crate) network: Option<Network>,
+    pub(crate) cni: network::plugins::Plugins,
     pub(crate) host_ports: Option<Arc<dyn HostPorts>>,
     pub(crate) policies: Option<Arc<dyn NetworkPolicies>>,
     pub(crate) ip_allocator: IpAllocator,
@@ -65,7 +66,7 @@ impl Ctx {
     pub(crate) fn downward_api(&self, ips: &[IpAddr]) -> DownwardApiContext {
         DownwardApiContext {
             pod_ips: ips.iter().map(ToString::to_string).collect(),
-            host_ips: vec![self.config.node_ip.to_string()],
+            host_ips: self.config.node_ips().iter().map(|ip| ip.to_string()).collect(),
             node_name: self.config.name.clone(),
             allocatable: self.allocatable.clone(),
         }

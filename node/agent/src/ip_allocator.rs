@@ -1,55 +1,53 @@
 //! In-memory allocation of Pod IPs, for nodes without a pod network.
 
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
+use stdx::PerFamily;
 
+#[derive(Default)]
 pub(crate) struct IpAllocator {
-    pod_cidr: Ipv4Net,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     /// Addresses in use, by uid of the Pod.
-    allocated: HashMap<String, Ipv4Addr>,
-    /// Offset at which the search for a free address begins, so that released ones rest a while.
-    next: u32,
+    allocated: HashMap<String, PerFamily<IpAddr>>,
+    pool: network::Pool,
 }
 
 impl IpAllocator {
-    /// Allocates from a CIDR, except its network address, its gateway and its broadcast address.
-    pub(crate) fn new(pod_cidr: Ipv4Net) -> Self {
-        Self { pod_cidr, state: Mutex::default() }
-    }
-
-    /// Returns the address of a Pod, and allocates one if it has none; `None` when all are in use.
-    pub(crate) fn allocate(&self, uid: &str) -> Option<Ipv4Addr> {
+    /// Returns the addresses of a Pod, and allocates them if it has none; `None` when all are in use. The first
+    /// host of a range counts as its gateway.
+    pub(crate) fn allocate(
+        &self,
+        uid: &str,
+        ranges: PerFamily<IpNet>,
+    ) -> Option<PerFamily<IpAddr>> {
         let mut state = self.state.lock();
-        if let Some(ip) = state.allocated.get(uid) {
-            return Some(*ip);
+        if let Some(ips) = state.allocated.get(uid) {
+            return Some(*ips);
         }
-        let first = u32::from(self.pod_cidr.network()) + 2;
-        let count = u32::from(self.pod_cidr.broadcast()).checked_sub(first)?;
-        for _ in 0..count {
-            let ip = Ipv4Addr::from(first + state.next % count);
-            state.next = (state.next + 1) % count;
-            if !state.allocated.values().any(|allocated| *allocated == ip) {
-                state.allocated.insert(uid.to_owned(), ip);
-                return Some(ip);
-            }
-        }
-        None
+        let gateways =
+            ranges.iter().filter_map(|range| range.hosts().find(|ip| *ip != range.network()));
+        let used = state.allocated.values().flat_map(PerFamily::iter).chain(gateways).collect();
+        let ips = state.pool.allocate(ranges, &used).ok()?;
+        state.allocated.insert(uid.to_owned(), ips);
+        Some(ips)
     }
 
-    /// Marks the address of a Pod that an earlier agent has started as in use.
-    pub(crate) fn reserve(&self, uid: &str, ip: Ipv4Addr) {
-        self.state.lock().allocated.insert(uid.to_owned(), ip);
+    /// Marks the addresses of a Pod that an earlier agent has started as in use.
+    pub(crate) fn reserve(&self, uid: &str, ips: PerFamily<IpAddr>) {
+        self.state.lock().allocated.insert(uid.to_owned(), ips);
     }
 
     pub(crate) fn release(&self, uid: &str) {
-        self.state.lock().allocated.remove(uid);
+        let mut state = self.state.lock();
+        if let Some(ips) = state.allocated.remove(uid) {
+            state.pool.release(ips);
+        }
     }
 }
 
@@ -59,8 +57,8 @@ mod tests {
 
     #[test]
     fn an_address_belongs_to_one_pod_until_it_is_released() {
-        let allocator = IpAllocator::new("10.1.0.0/29".parse().unwrap());
-        let allocate = |uid: &str| allocator.allocate(uid).map(|ip| ip.to_string());
+        let (allocator, range) = (IpAllocator::default(), "10.1.0.0/29".parse().unwrap());
+        let allocate = |uid: &str| allocator.allocate(uid, range).map(|ip| ip.to_string());
         assert_eq!(allocate("a").as_deref(), Some("10.1.0.2"));
         assert_eq!(allocate("a").as_deref(), Some("10.1.0.2"));
         let rest: Vec<_> = ["b", "c", "d", "e"].iter().map(|uid| allocate(uid).unwrap()).collect();
@@ -68,5 +66,7 @@ mod tests {
         assert_eq!(allocate("f"), None);
         allocator.release("c");
         assert_eq!(allocate("f").as_deref(), Some("10.1.0.4"));
+        let both = allocator.allocate("g", "fd00::/64,10.2.0.0/24".parse().unwrap());
+        assert_eq!(both.unwrap().to_string(), "fd00::2,10.2.0.2");
     }
 }

@@ -9,6 +9,10 @@ use crate::pod::runtime_pod::RuntimePod;
 use crate::volume;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
+use stdx::backoff::Backoff;
+
+const CNI_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Lists all sandboxes and containers of the runtime by the uid of their Pod.
 pub(crate) async fn list(runtime: &dyn runtime::Runtime) -> Result<HashMap<String, RuntimePod>> {
@@ -82,7 +86,10 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
     }
     if let Some(network) = &ctx.network {
         network.teardown_pod(uid).await?;
-        crate::pod::networking::remove_netns(&ctx.config.netns_dir.join(uid)).await?;
+        // The plugins need the namespace in `disconnect`.
+        if ctx.cni.address(uid).is_none() {
+            crate::pod::networking::remove_netns(&ctx.config.netns_dir.join(uid)).await?;
+        }
     }
     if let Some(policies) = &ctx.policies {
         policies.remove(uid);
@@ -91,6 +98,32 @@ async fn remove_one(ctx: &Ctx, uid: &str, runtime_pod: &RuntimePod) -> Result<()
         volume::remove(ctx, uid).await?;
     }
     Ok(())
+}
+
+/// Has CNI plugins disconnect the Pods without worker and sandbox. It retries, because after a reboot the plugins may
+/// depend on a Pod that has yet to start.
+pub(crate) async fn disconnect(ctx: &Ctx, pods: &PodManager) {
+    let mut failures = stdx::FailureLog::new("disconnection of orphaned pods");
+    let (mut uids, mut backoff) = (ctx.cni.uids(), CNI_BACKOFF);
+    while let Some(uid) = uids.pop() {
+        if pods.get(&uid).is_some() {
+            continue;
+        }
+        let result = disconnect_one(ctx, pods, &uid).await;
+        failures.record(&result);
+        if result.is_err() {
+            uids.insert(0, uid);
+            backoff.sleep().await;
+        }
+    }
+}
+
+async fn disconnect_one(ctx: &Ctx, pods: &PodManager, uid: &str) -> Result<()> {
+    if list(&*ctx.runtime).await?.contains_key(uid) || pods.get(uid).is_some() {
+        return Ok(());
+    }
+    ctx.cni.delete(uid).await?;
+    crate::pod::networking::remove_netns(&ctx.config.netns_dir.join(uid)).await
 }
 
 /// Uids of the Pods that have a directory.

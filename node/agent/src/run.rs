@@ -33,13 +33,14 @@ use crate::{eviction, orphaned_pods};
 use client::events::Recorder;
 use client::{Client, Informer, Informers, Selection};
 use futures::future::BoxFuture;
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Pod};
 use network::Network;
 use runtime::Runtime;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use stdx::PerFamily;
 use stdx::Shutdown;
 use tokio::net::TcpListener;
 
@@ -97,7 +98,7 @@ async fn run_components(
     }
     let config = with_supported_self_fencing(config, &*runtime)?;
     let version = Box::pin(wait_for_runtime(&config, &client, &runtime, &shutdown)).await?;
-    let start = |pod_cidr: Option<Ipv4Net>| {
+    let start = |pod_cidr: Option<PerFamily<IpNet>>| {
         let (config, client, links) = (config.clone(), client.clone(), links.clone());
         let (runtime, shutdown) = ((runtime.clone(), version.clone()), shutdown.child());
         Box::pin(async move {
@@ -185,7 +186,8 @@ impl Local {
         peers: Option<Informers>,
     ) -> Result<(Self, BoxFuture<'static, ()>)> {
         if let Some(network) = &ctx.network {
-            ctx.runtime.set_network(network.cni_configuration());
+            let built_in = ctx.config.cni().is_none().then(|| network.cni_configuration());
+            ctx.runtime.set_network(built_in.unwrap_or_default());
         }
         let capacity =
             NodeCapacity { max_pods: ctx.config.max_pods, allocatable: ctx.allocatable.clone() };
@@ -215,7 +217,7 @@ impl Local {
 async fn run_registered(
     local: &Local,
     server: BoundServer,
-    pod_cidr: Ipv4Net,
+    pod_cidr: PerFamily<IpNet>,
     started_at: Duration,
 ) {
     let Local { ctx, workers, .. } = local;
@@ -255,7 +257,7 @@ async fn context(
     client: Client,
     links: Links,
     (runtime, runtime_version): (Arc<dyn Runtime>, runtime::Version),
-    pod_cidr: Option<Ipv4Net>,
+    pod_cidr: Option<PerFamily<IpNet>>,
     shutdown: &Shutdown,
 ) -> Result<Arc<Ctx>> {
     let capacity = object::capacity(&config, machine::resources(&config.data_dir));
@@ -276,7 +278,8 @@ async fn context(
     Ok(Arc::new(Ctx {
         network: open_network(&config, pod_cidr).await?,
         runtime_version,
-        ip_allocator: IpAllocator::new(pod_cidr.unwrap_or_default()),
+        ip_allocator: IpAllocator::default(),
+        cni: network::plugins::Plugins::new(&config.network_dir(), config.cni().cloned()),
         pod_cidr,
         services: informers.of(),
         images: Arc::new(images),
@@ -303,21 +306,30 @@ fn conditions(node: Node) -> Vec<NodeCondition> {
     node.status.and_then(|status| status.conditions).unwrap_or_default()
 }
 
-type BoundServer = Option<(TcpListener, Arc<rustls::ServerConfig>)>;
+type BoundServer = Vec<(TcpListener, Arc<rustls::ServerConfig>)>;
 
 /// Binds the port of the node's server, so that the agent fails at once if it is in use.
 async fn bind_server(config: &Config) -> Result<BoundServer> {
-    let (Some(address), Some(tls)) = (config.listen, &config.tls) else { return Ok(None) };
+    let (Some(address), Some(tls)) = (config.listen, &config.tls) else { return Ok(Vec::new()) };
     let tls = tls.load().map_err(|error| Error::Config(stdx::chain(&error)))?;
-    let listener = TcpListener::bind(address).await.map_err(|source| Error::Io {
-        doing: format!("listen on {address} for the node's server"),
-        source,
-    })?;
-    Ok(Some((listener, tls)))
+    let secondary = config.secondary_node_ip.filter(|_| address.ip() == config.node_ip);
+    let mut bound = Vec::new();
+    for address in
+        std::iter::once(address).chain(secondary.map(|ip| SocketAddr::new(ip, address.port())))
+    {
+        let listener = TcpListener::bind(address).await.map_err(|source| Error::Io {
+            doing: format!("listen on {address} for the node's server"),
+            source,
+        })?;
+        bound.push((listener, tls.clone()));
+    }
+    Ok(bound)
 }
 
-async fn serve(server: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<PodWorkers>) {
-    let Some(bound) = server else { return };
+async fn serve(bound: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<PodWorkers>) {
+    if bound.is_empty() {
+        return;
+    }
     let server = Server {
         config: Arc::new(ctx.config.clone()),
         pods: workers.clone(),
@@ -327,21 +339,24 @@ async fn serve(server: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<Pod
         runtime: ctx.runtime.clone(),
         provisioner: LocalProvisioner::new(&ctx.config.volumes_dir, ctx.config.create_files),
     };
-    crate::server::serve(bound, server, ctx.shutdown.clone()).await;
+    let serve = |one| crate::server::serve(one, server.clone(), ctx.shutdown.clone());
+    futures::future::join_all(bound.into_iter().map(serve)).await;
 }
 
-async fn open_network(config: &Config, pod_cidr: Option<Ipv4Net>) -> Result<Option<Network>> {
+async fn open_network(
+    config: &Config,
+    pod_cidr: Option<PerFamily<IpNet>>,
+) -> Result<Option<Network>> {
     let (Some(settings), Some(pod_cidr)) = (&config.network, pod_cidr) else { return Ok(None) };
-    let IpAddr::V4(node_ip) = config.node_ip else {
-        return Err(Error::Config("the pod network needs a node with an IPv4 address".into()));
-    };
     let network = Network::new(network::Config {
         node_name: config.name.clone(),
-        node_ip,
+        node_ip: config.node_ips(),
         pod_cidr,
         cluster_cidr: settings.cluster_cidr,
-        service_cidr: Some(settings.service_cidr),
-        state_dir: config.data_dir.join("network"),
+        service_cidr: settings.routes_services.then_some(settings.service_cidr),
+        routing: settings.routing,
+        uses_plugins: settings.cni.is_some(),
+        state_dir: config.network_dir(),
         mtu: None,
     });
     Ok(Some(network.await?))
@@ -366,6 +381,7 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
         tokio::join!(
             eviction::local_storage::run(ctx, manager),
             csi::unmount_orphans(ctx, manager),
+            Box::pin(orphaned_pods::disconnect(ctx, manager)),
             csi::expansion::run(ctx, manager)
         );
     };
@@ -397,6 +413,6 @@ async fn register_drivers(ctx: &Ctx, pods: &PodManager) {
 
 async fn follow_routes(ctx: &Ctx, peers: Option<&Informers>) {
     if let (Some(network), Some(peers)) = (&ctx.network, peers) {
-        routes::run(&ctx.config, network, &peers.of()).await;
+        routes::run(&ctx.config, &ctx.client, network, peers).await;
     }
 }

@@ -1,8 +1,21 @@
 //! Configuration, requests and results of the pod network.
 
 use crate::Error;
-use ipnet::Ipv4Net;
-use std::{net::Ipv4Addr, path::PathBuf};
+use ipnet::IpNet;
+use std::{net::IpAddr, path::PathBuf};
+use stdx::{HasFamily, PerFamily};
+
+/// Path of packets to the pods of other nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Routing {
+    /// Direct routes within a subnet, else the tunnel.
+    #[default]
+    Auto,
+    /// The tunnel to all nodes.
+    Tunnel,
+    /// No routes: the cloud or another program has them.
+    Off,
+}
 
 /// Configuration of the pod network of one node.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
@@ -10,54 +23,56 @@ use std::{net::Ipv4Addr, path::PathBuf};
 pub struct Config {
     /// Name of the Node object.
     pub node_name: String,
-    /// Address of the node: source of its traffic to its pods.
-    pub node_ip: Ipv4Addr,
-    /// The node's pod range: `spec.podCIDR` of its Node object.
-    #[serde(with = "cidr")]
-    pub pod_cidr: Ipv4Net,
+    /// Addresses of the node: sources of its traffic to its pods.
+    pub node_ip: PerFamily<IpAddr>,
+    /// The node's pod ranges: `spec.podCIDRs` of its Node object.
+    pub pod_cidr: PerFamily<IpNet>,
     /// Pod range of the whole cluster.
-    #[serde(with = "cidr")]
-    pub cluster_cidr: Ipv4Net,
+    pub cluster_cidr: PerFamily<IpNet>,
     /// Address range of Services. It gets a route, so that processes of this host can connect to
     /// Services without a default route; the service proxy then redirects the connections.
     #[serde(skip)]
-    pub service_cidr: Option<Ipv4Net>,
+    pub service_cidr: Option<PerFamily<IpNet>>,
     /// Directory of the address file; created if missing.
     pub state_dir: PathBuf,
     /// MTU of pod interfaces; `None` takes that of the interface with `node_ip`.
     pub mtu: Option<u32>,
-}
-
-/// A range as text.
-mod cidr {
-    use ipnet::Ipv4Net;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(range: &Ipv4Net, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(range)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Ipv4Net, D::Error> {
-        String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
-    }
+    #[serde(skip)]
+    pub routing: Routing,
+    /// Whether [`crate::plugins`] connect new pods, and so own the route to `pod_cidr`.
+    #[serde(skip)]
+    pub uses_plugins: bool,
 }
 
 impl Config {
     /// Rejects ranges that cannot work.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        if self.pod_cidr.prefix_len() > 30 {
-            return Err(Error::Config(format!(
-                "pod range {} has no room for pods: use /30 or larger",
-                self.pod_cidr
-            )));
+        for range in self.pod_cidr.iter() {
+            let longest = range.max_prefix_len() - 2;
+            if range.prefix_len() > longest {
+                return Err(Error::Config(format!(
+                    "pod range {range} has no room for pods: use /{longest} or larger"
+                )));
+            }
+            if let Some(ip) = self.node_ip.iter().find(|ip| range.contains(ip)) {
+                return Err(Error::Config(format!(
+                    "pod range {range} contains the node's own address {ip}"
+                )));
+            }
         }
-        if self.pod_cidr.contains(&self.node_ip) {
-            return Err(Error::Config(format!(
-                "pod range {} contains the node's own address {}",
-                self.pod_cidr, self.node_ip
-            )));
-        }
-        Ok(())
+        self.usable_ranges().map(drop)
+    }
+
+    /// Pod ranges of the families in which other nodes can reach this one, in the order of its addresses.
+    pub(crate) fn usable_ranges(&self) -> Result<PerFamily<IpNet>, Error> {
+        let ranges = self.node_ip.families().filter_map(|family| self.pod_cidr.get(family));
+        PerFamily::first_of(ranges).ok_or_else(|| {
+            let (range, ip) = (self.pod_cidr.primary(), self.node_ip);
+            Error::Config(format!(
+                "pod range {range} needs a node with an {} address, not {ip}: set --node-ip",
+                range.family()
+            ))
+        })
     }
 }
 
@@ -76,18 +91,22 @@ pub struct PodRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodAddress {
     /// The pod's address: `status.podIP`.
-    pub ip: Ipv4Addr,
+    pub ip: IpAddr,
+    /// `status.podIPs`.
+    pub ips: PerFamily<IpAddr>,
     /// Name of the pod's interface on the host.
     pub host_interface: String,
     /// MTU of the pod's interface, if it was set.
     pub mtu: Option<u32>,
 }
 
-/// Another node.
+/// Another node in one IP family. A dual-stack node is two peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Name of the Node object.
     pub node_name: String,
-    pub node_ip: Ipv4Addr,
-    pub pod_cidrs: Vec<Ipv4Net>,
+    pub node_ip: IpAddr,
+    pub pod_cidrs: Vec<IpNet>,
+    /// Whether the node has [`Routing::Tunnel`]. Both ends have to use the tunnel.
+    pub needs_tunnel: bool,
 }

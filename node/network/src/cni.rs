@@ -5,14 +5,16 @@
 //! raises that interface.
 
 use crate::link::{self, Netlink};
-use crate::pod::{self, POD_GATEWAY, POD_INTERFACE};
+use crate::pod::{self, POD_INTERFACE};
 use crate::state::{Lease, State};
-use crate::{Config, Error, netns};
+use crate::{Config, Error, netns, tunnel};
+use ipnet::IpNet;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
+use stdx::HasFamily;
 
 /// Prefix of the keys of addresses that the agent has not reserved.
 pub(crate) const KEY_PREFIX: &str = "cni:";
@@ -48,7 +50,8 @@ impl From<Error> for Failure {
 pub(crate) fn configuration(config: &Config) -> Value {
     let state_dir = std::path::absolute(&config.state_dir).unwrap_or_default();
     let mut plugin =
-        serde_json::to_value(Config { state_dir, ..config.clone() }).unwrap_or_default();
+        serde_json::to_value(Config { state_dir, mtu: tunnel::pod_mtu(config), ..config.clone() })
+            .unwrap_or_default();
     plugin["type"] = "trireme".into();
     plugin
 }
@@ -163,15 +166,21 @@ impl Call<'_> {
 }
 
 fn result(version: &str, lease: &Lease, netns: &str) -> Value {
-    let mut address =
-        json!({"address": format!("{}/32", lease.ip), "gateway": POD_GATEWAY, "interface": 1});
-    if version != LATEST_VERSION {
-        address["version"] = "4".into();
+    let (mut ips, mut routes) = (Vec::new(), Vec::new());
+    for ip in lease.ips.iter() {
+        let (all, gateway) = pod::default_route(ip.family());
+        let mut address =
+            json!({"address": IpNet::from(ip).to_string(), "gateway": gateway, "interface": 1});
+        if version != LATEST_VERSION {
+            address["version"] = if ip.is_ipv4() { "4" } else { "6" }.into();
+        }
+        ips.push(address);
+        routes.push(json!({"dst": all.to_string(), "gw": gateway}));
     }
     json!({
         "cniVersion": version,
         "interfaces": [{"name": lease.interface}, {"name": POD_INTERFACE, "sandbox": netns}],
-        "ips": [address],
-        "routes": [{"dst": "0.0.0.0/0", "gw": POD_GATEWAY}],
+        "ips": ips,
+        "routes": routes,
     })
 }

@@ -1,6 +1,6 @@
 //! Errors of the pod network.
 
-use std::{io, net::Ipv4Addr, path::PathBuf};
+use std::{io, net::IpAddr, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -9,7 +9,7 @@ pub enum Error {
     Config(String),
     /// All addresses of the node's pod range are in use.
     #[error("no free address in pod range {0}")]
-    Exhausted(ipnet::Ipv4Net),
+    Exhausted(ipnet::IpNet),
     /// A netlink request failed.
     #[error("pod network: {action}")]
     Netlink {
@@ -30,7 +30,13 @@ pub enum Error {
     NoLink(String),
     /// No interface of this host has the node's address.
     #[error("no interface carries the node address {0}")]
-    NoNodeAddress(Ipv4Addr),
+    NoNodeAddress(IpAddr),
+    /// There is no usable CNI configuration.
+    #[error("cni plugin not initialized: {0}")]
+    NoPlugins(String),
+    /// A call of a CNI plugin failed.
+    #[error("plugin type={plugin:?} failed ({command}): {message}")]
+    Plugin { plugin: String, command: &'static str, message: String },
     /// The thread that enters a network namespace failed.
     #[error("helper thread in a network namespace failed")]
     Thread,

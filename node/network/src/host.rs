@@ -2,87 +2,124 @@
 
 use crate::{
     Config, Error,
-    link::{Netlink, ROUTE_PROTOCOL, set_sysctl, set_sysctl_if_supported},
+    link::{Netlink, set_sysctl, set_sysctl_if_supported},
     netns,
-    state::INTERFACE_PREFIX,
+    route::{Route, overlaps},
+    state::is_pod_interface,
+    tunnel,
 };
 use futures::TryStreamExt;
-use ipnet::Ipv4Net;
-use netlink_packet_route::{
-    link::LinkAttribute,
-    route::{RouteAddress, RouteAttribute, RouteMessage, RouteScope, RouteType},
-};
-use rtnetlink::RouteMessageBuilder;
-use std::{
-    collections::HashSet,
-    net::{IpAddr, Ipv4Addr},
-    path::Path,
-};
+use ipnet::IpNet;
+use netlink_packet_route::link::LinkAttribute;
+use std::{collections::HashSet, net::IpAddr, path::Path};
+use stdx::{HasFamily, IpFamily};
 
-/// Enables IP forwarding. Rejects packets to unused addresses of the pod range, which would
-/// otherwise leave by the default route and come back.
+/// Enables IP forwarding and sets the host's routes.
 pub(crate) async fn prepare(config: &Config) -> Result<(), Error> {
-    set_sysctl("ipv4/ip_forward", "1")?;
-    set_sysctl_if_supported("ipv4/conf/all/forwarding", "1")?;
     let netlink = Netlink::open()?;
-    add_routes(&netlink, config).await
-}
-
-/// Adds missing routes of the host.
-pub(crate) async fn add_routes(netlink: &Netlink, config: &Config) -> Result<(), Error> {
-    let existing = netlink.own_routes().await?;
-    let is_missing = |range: Ipv4Net| !existing.iter().any(|route| is_route_to(route, range));
-    if is_missing(config.pod_cidr) {
-        netlink.set_route("for unused pod addresses", unreachable_route(config.pod_cidr)).await?;
+    for family in config.node_ip.families().filter(|family| {
+        config.pod_cidr.get(*family).or(config.cluster_cidr.get(*family)).is_some()
+    }) {
+        match family {
+            IpFamily::V4 => {
+                set_sysctl("ipv4/ip_forward", "1")?;
+                set_sysctl_if_supported("ipv4/conf/all/forwarding", "1")?;
+            }
+            IpFamily::V6 => enable_ipv6_forwarding(&netlink).await?,
+        }
     }
-    if config.service_cidr.is_some_and(is_missing)
-        && let Some(route) = service_route(netlink, config).await?
-    {
-        netlink.set_route("to services", route).await?;
+    if config.uses_plugins {
+        // Else packets within a bridge bypass the rules of Services and policies.
+        set_sysctl_if_supported("bridge/bridge-nf-call-iptables", "1")?;
+        set_sysctl_if_supported("bridge/bridge-nf-call-ip6tables", "1")?;
     }
-    Ok(())
+    sync_routes(&netlink, config, None).await
 }
 
-/// Whether the destination of a route is exactly `range`.
-pub(crate) fn is_route_to(route: &RouteMessage, range: Ipv4Net) -> bool {
-    let network = RouteAttribute::Destination(RouteAddress::Inet(range.network()));
-    route.header.destination_prefix_length == range.prefix_len()
-        && route.attributes.contains(&network)
+/// With forwarding, the kernel deletes the routes from router advertisements and ignores further ones, except on
+/// interfaces with `accept_ra=2`. So the interfaces that accept them now get that value first.
+async fn enable_ipv6_forwarding(netlink: &Netlink) -> Result<(), Error> {
+    let is_one = |interface: &str, name: &str| {
+        let value = std::fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{interface}/{name}"));
+        value.is_ok_and(|value| value.trim() == "1")
+    };
+    if is_one("all", "forwarding") {
+        return Ok(());
+    }
+    for (name, _) in netlink.links().await? {
+        let is_own =
+            is_pod_interface(&name) || IpFamily::BOTH.map(tunnel::name).contains(&name.as_str());
+        if !is_own && is_one(&name, "accept_ra") && !is_one(&name, "forwarding") {
+            set_sysctl_if_supported(&format!("ipv6/conf/{name}/accept_ra"), "2")?;
+        }
+    }
+    set_sysctl("ipv6/conf/all/forwarding", "1")
 }
 
-/// The route for Service addresses, through the uplink. No packet leaves by it, because the service
+/// Sets the routes to Services and for unused pod addresses, and deletes outdated ones. `service_cidrs` are the
+/// ranges of the ServiceCIDR objects; while they are unknown, their routes stay.
+pub(crate) async fn sync_routes(
+    netlink: &Netlink,
+    config: &Config,
+    service_cidrs: Option<&[IpNet]>,
+) -> Result<(), Error> {
+    let mut required = service_routes(netlink, config, service_cidrs.unwrap_or_default()).await?;
+    if !config.uses_plugins {
+        // Packets to unused addresses would otherwise leave by the default route and come back.
+        required.extend(config.usable_ranges()?.iter().map(Route::to));
+    }
+    let knows_services = service_cidrs.is_some() || config.service_cidr.is_none();
+    let (mut existing, mut result) = (Vec::new(), Ok(()));
+    for message in netlink.own_routes().await? {
+        let route = Route::parse(&message);
+        let is_to_pods =
+            route.gateway.is_some() || route.to.prefix_len() == route.to.max_prefix_len();
+        if required.contains(&route) {
+            existing.push(route);
+        } else if !is_to_pods && (route.link.is_none() || knows_services) {
+            result = result.and(netlink.delete_route(&route.to.to_string(), message).await);
+        }
+    }
+    for route in required.iter().filter(|route| !existing.contains(route)) {
+        result = result.and(netlink.set_route(&route.to.to_string(), route.message()).await);
+    }
+    result
+}
+
+/// The routes for Service addresses, through the uplink. No packet leaves by them, because the service
 /// proxy redirects or rejects them.
-async fn service_route(netlink: &Netlink, config: &Config) -> Result<Option<RouteMessage>, Error> {
-    let Some(range) = config.service_cidr else { return Ok(None) };
-    let index = uplink(netlink, config.node_ip).await?;
-    let route = RouteMessageBuilder::<Ipv4Addr>::new()
-        .destination_prefix(range.network(), range.prefix_len())
-        .output_interface(index)
-        .scope(RouteScope::Link)
-        .protocol(ROUTE_PROTOCOL)
-        .pref_source(config.node_ip)
-        .build();
-    Ok(Some(route))
-}
-
-fn unreachable_route(range: Ipv4Net) -> RouteMessage {
-    RouteMessageBuilder::<Ipv4Addr>::new()
-        .destination_prefix(range.network(), range.prefix_len())
-        .kind(RouteType::Unreachable)
-        .protocol(ROUTE_PROTOCOL)
-        .build()
+async fn service_routes(
+    netlink: &Netlink,
+    config: &Config,
+    added: &[IpNet],
+) -> Result<Vec<Route>, Error> {
+    let Some(own) = config.service_cidr else { return Ok(Vec::new()) };
+    // A mistaken ServiceCIDR must not replace the routes of the host or to pods.
+    let mut taken = netlink.subnets().await?;
+    taken.retain(|subnet| subnet.prefix_len() < subnet.max_prefix_len());
+    taken.extend(config.cluster_cidr.iter());
+    let added =
+        added.iter().copied().filter(|range| !taken.iter().any(|other| overlaps(*range, *other)));
+    let ranges: HashSet<_> = own.iter().chain(added).collect();
+    let mut routes = Vec::new();
+    for ip in config.node_ip.iter() {
+        let link = Some(uplink(netlink, ip).await?);
+        let of_family = ranges.iter().filter(|range| range.family() == ip.family());
+        routes.extend(of_family.map(|range| Route { link, source: Some(ip), ..Route::to(*range) }));
+    }
+    Ok(routes)
 }
 
 /// Index of the interface with the node's address.
-async fn uplink(netlink: &Netlink, node_ip: Ipv4Addr) -> Result<u32, Error> {
-    let request = netlink.handle.address().get().set_address_filter(IpAddr::V4(node_ip));
+async fn uplink(netlink: &Netlink, node_ip: IpAddr) -> Result<u32, Error> {
+    let request = netlink.handle.address().get().set_address_filter(node_ip);
     let found = request.execute().try_next().await;
     let address = found.map_err(Error::netlink("list addresses"))?;
     Ok(address.ok_or(Error::NoNodeAddress(node_ip))?.header.index)
 }
 
 /// MTU of the interface with the node's address.
-pub(crate) async fn uplink_mtu(node_ip: Ipv4Addr) -> Result<u32, Error> {
+pub(crate) async fn uplink_mtu(node_ip: IpAddr) -> Result<u32, Error> {
     let netlink = Netlink::open()?;
     let index = uplink(&netlink, node_ip).await?;
     let link = netlink.handle.link().get().match_index(index).execute().try_next().await;
@@ -98,9 +135,7 @@ pub(crate) async fn uplink_mtu(node_ip: Ipv4Addr) -> Result<u32, Error> {
 pub(crate) async fn remove_unknown_interfaces(known: &HashSet<String>) -> Result<(), Error> {
     let netlink = Netlink::open()?;
     for (name, _) in netlink.links().await? {
-        let digits = name.strip_prefix(INTERFACE_PREFIX).unwrap_or_default();
-        let is_pod_interface = digits.len() == 12 && digits.chars().all(|c| c.is_ascii_hexdigit());
-        if is_pod_interface && !known.contains(&name) {
+        if is_pod_interface(&name) && !known.contains(&name) {
             tracing::info!(interface = name, "removing the interface of an unknown pod");
             netlink.remove(&name).await?;
         }

@@ -1,74 +1,59 @@
-//! Allocation of pod addresses from the node's range. Addresses are assigned in turn, so that a
-//! released address is not reused for as long as possible.
+//! Allocation of pod addresses. A released address is reused as late as possible, because rules and
+//! connections on other nodes may still refer to it: first come the addresses that no recent pod had, in
+//! turn, then the one that was released first.
 
-use ipnet::Ipv4Net;
-use std::net::Ipv4Addr;
+use ipnet::IpNet;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::net::IpAddr;
+use stdx::{HasFamily, IpFamily, PerFamily};
 
-pub(crate) struct Pool {
-    range: Ipv4Net,
-    /// One bit per address, set if it is in use.
-    used: Vec<u64>,
-    /// Offset at which the next search starts.
-    next: u32,
+/// Number of releases whose order is kept.
+const MAX_RELEASED: usize = 1024;
+
+/// History of allocations, which decides the next address.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Pool {
+    last: BTreeMap<IpFamily, IpAddr>,
+    /// Oldest first.
+    released: VecDeque<IpAddr>,
 }
 
 impl Pool {
-    /// Creates a pool with all addresses free except the network and broadcast addresses.
-    pub(crate) fn new(range: Ipv4Net) -> Self {
-        let size = 1_u64 << (32 - u32::from(range.prefix_len()));
-        let words = usize::try_from(size.div_ceil(64)).expect("at most 2^26 words");
-        let mut pool = Self { range, used: vec![0; words], next: 1 };
-        pool.mark(range.network());
-        pool.mark(range.broadcast());
-        pool
+    /// Allocates an address of each range, never its first or last one. The error is a full range.
+    pub fn allocate(
+        &mut self,
+        ranges: PerFamily<IpNet>,
+        used: &HashSet<IpAddr>,
+    ) -> Result<PerFamily<IpAddr>, IpNet> {
+        let found = ranges.iter().map(|range| self.find(range, used).ok_or(range));
+        let found = found.collect::<Result<Vec<_>, _>>()?;
+        self.released.retain(|ip| !found.contains(ip));
+        self.last.extend(found.iter().map(|ip| (ip.family(), *ip)));
+        PerFamily::first_of(found).ok_or(ranges.primary())
     }
 
-    /// Allocates the next free address.
-    pub(crate) fn allocate(&mut self) -> Option<Ipv4Addr> {
-        let size = self.size();
-        for step in 0..size {
-            let at = u32::try_from((u64::from(self.next) + step) % size).ok()?;
-            if !self.is_used(at) {
-                self.set(at, true);
-                self.next = at.wrapping_add(1);
-                return Some(Ipv4Addr::from(u32::from(self.range.network()) + at));
-            }
-        }
-        None
+    pub fn release(&mut self, ips: PerFamily<IpAddr>) {
+        self.released.extend(ips.iter());
+        self.released.drain(..self.released.len().saturating_sub(MAX_RELEASED));
     }
 
-    /// Marks an address as used. Addresses outside the range are ignored.
-    pub(crate) fn mark(&mut self, ip: Ipv4Addr) {
-        if let Some(at) = self.position(ip) {
-            self.set(at, true);
-        }
+    fn find(&self, range: IpNet, used: &HashSet<IpAddr>) -> Option<IpAddr> {
+        let is_inner = |ip: &IpAddr| range.network() < *ip && *ip < range.broadcast();
+        let is_free = |ip: &IpAddr| is_inner(ip) && !used.contains(ip);
+        let last = self.last.get(&range.family()).copied();
+        let after_last =
+            std::iter::successors(last, |ip| Some(successor(*ip))).take_while(is_inner);
+        let recent: HashSet<_> = self.released.iter().collect();
+        let unused = after_last.chain(range.hosts()).filter(|ip| !recent.contains(ip));
+        unused.chain(self.released.iter().copied()).find(is_free)
     }
+}
 
-    pub(crate) fn release(&mut self, ip: Ipv4Addr) {
-        if let Some(at) = self.position(ip) {
-            self.set(at, false);
-        }
-    }
-
-    fn size(&self) -> u64 {
-        1 << (32 - u32::from(self.range.prefix_len()))
-    }
-
-    fn position(&self, ip: Ipv4Addr) -> Option<u32> {
-        self.range.contains(&ip).then(|| u32::from(ip) - u32::from(self.range.network()))
-    }
-
-    fn is_used(&self, at: u32) -> bool {
-        self.used[at as usize / 64] & (1 << (at % 64)) != 0
-    }
-
-    fn set(&mut self, at: u32, used: bool) {
-        let bit = 1 << (at % 64);
-        if used {
-            self.used[at as usize / 64] |= bit;
-        } else {
-            self.used[at as usize / 64] &= !bit;
-        }
+fn successor(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(ip) => IpAddr::V4(ip.to_bits().wrapping_add(1).into()),
+        IpAddr::V6(ip) => IpAddr::V6(ip.to_bits().wrapping_add(1).into()),
     }
 }
 
@@ -77,25 +62,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_addresses_are_reused_last() {
-        let mut pool = Pool::new("10.0.0.0/29".parse().unwrap());
-        let first = pool.allocate().unwrap();
-        assert_eq!(first, Ipv4Addr::new(10, 0, 0, 1));
-        pool.release(first);
-        let mut all: Vec<_> = std::iter::from_fn(|| pool.allocate()).collect();
-        assert_eq!(all.first(), Some(&Ipv4Addr::new(10, 0, 0, 2)));
-        assert_eq!(all.last(), Some(&first));
-        all.sort_unstable();
-        all.dedup();
-        assert_eq!(all.len(), 6);
+    fn released_addresses_are_reused_last_and_in_the_order_of_their_release() {
+        for (range, prefix) in [("10.0.0.0/29", "10.0.0."), ("fd00::/125", "fd00::")] {
+            let ip = |last: u8| format!("{prefix}{last}").parse::<IpAddr>().unwrap();
+            let (mut pool, mut used) = (Pool::default(), HashSet::from([ip(2)]));
+            for last in [5, 1, 200, 3] {
+                pool.release(ip(last).into());
+            }
+            let mut order = Vec::new();
+            while let Ok(ips) = pool.allocate(range.parse().unwrap(), &used) {
+                assert!(used.insert(ips.primary()));
+                order.push(ips.primary());
+            }
+            assert_eq!(order, [4, 6, 5, 1, 3].map(ip));
+        }
     }
 
     #[test]
-    fn marked_addresses_are_not_allocated_and_those_outside_the_range_are_ignored() {
-        let mut pool = Pool::new("10.0.0.0/30".parse().unwrap());
-        pool.mark(Ipv4Addr::new(10, 0, 0, 1));
-        pool.mark(Ipv4Addr::new(10, 9, 9, 9));
-        assert_eq!(pool.allocate(), Some(Ipv4Addr::new(10, 0, 0, 2)));
-        assert_eq!(pool.allocate(), None);
+    fn a_large_range_is_used_in_turn_with_a_bounded_history() {
+        let (mut pool, ranges) = (Pool::default(), "fd00::/64".parse().unwrap());
+        for number in 1..MAX_RELEASED + 5 {
+            let ips = pool.allocate(ranges, &HashSet::new()).unwrap();
+            assert_eq!(ips.to_string(), format!("fd00::{number:x}"));
+            pool.release(ips);
+        }
+        assert_eq!(pool.released.len(), MAX_RELEASED);
     }
 }

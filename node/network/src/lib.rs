@@ -17,18 +17,24 @@ mod host;
 mod ipam;
 mod link;
 pub mod netns;
+pub mod plugins;
 mod pod;
+mod route;
 mod routes;
 mod saved_peers;
 mod state;
 mod tunnel;
 
-pub use address::{Config, Peer, PodAddress, PodRequest};
+pub use address::{Config, Peer, PodAddress, PodRequest, Routing};
 pub use error::Error;
+pub use ipam::Pool;
 pub use link::LinkChanges;
+pub use state::INTERFACE_PREFIX;
 pub use tunnel::PORT as TUNNEL_PORT;
 
+use ipnet::IpNet;
 use std::{collections::HashSet, path::Path, sync::Arc};
+use stdx::{HasFamily, IpFamily};
 
 /// The pod network of this node. Clones share its state.
 #[derive(Clone)]
@@ -41,6 +47,8 @@ struct Inner {
     /// Addresses and interfaces of the pods. The lock is held for memory and file access only,
     /// never across `.await`.
     state: parking_lot::Mutex<state::State>,
+    /// Ranges of the ServiceCIDR objects, once they are known.
+    service_cidrs: parking_lot::Mutex<Option<Vec<IpNet>>>,
     /// Serializes route syncs.
     routes: tokio::sync::Mutex<()>,
 }
@@ -52,8 +60,13 @@ impl Network {
     /// Requires root.
     pub async fn new(mut config: Config) -> Result<Self, Error> {
         config.check()?;
+        for range in
+            config.pod_cidr.iter().filter(|range| config.node_ip.get(range.family()).is_none())
+        {
+            tracing::warn!(%range, "pod range is not used: --node-ip has no address of its family");
+        }
         if config.mtu.is_none() {
-            config.mtu = Some(host::uplink_mtu(config.node_ip).await?);
+            config.mtu = Some(host::uplink_mtu(config.node_ip.primary()).await?);
         }
         let state = state::State::open(&config)?;
         host::prepare(&config).await?;
@@ -61,6 +74,7 @@ impl Network {
             inner: Arc::new(Inner {
                 config,
                 state: parking_lot::Mutex::new(state),
+                service_cidrs: parking_lot::Mutex::default(),
                 routes: tokio::sync::Mutex::new(()),
             }),
         })
@@ -113,6 +127,11 @@ impl Network {
         synced.and(self.add_local_routes().await).and(saved)
     }
 
+    /// Sets further ranges of Services, for the next [`Self::sync_routes`].
+    pub fn set_service_cidrs(&self, ranges: Vec<IpNet>) {
+        *self.inner.service_cidrs.lock() = Some(ranges);
+    }
+
     /// Like [`Self::sync_routes`] with the peers of its last call, also in an earlier process.
     /// Without any, routes to other nodes stay as they are.
     pub async fn restore_routes(&self) -> Result<(), Error> {
@@ -127,7 +146,8 @@ impl Network {
         let reloaded = self.inner.state.lock().reload();
         let leases = self.inner.state.lock().leases();
         let to_pods = pod::restore_routes(&netlink, config, &leases).await;
-        to_pods.and(host::add_routes(&netlink, config).await).and(reloaded)
+        let services = self.inner.service_cidrs.lock().clone();
+        to_pods.and(host::sync_routes(&netlink, config, services.as_deref()).await).and(reloaded)
     }
 
     /// Stream of the changes after which routes may be missing.
@@ -162,7 +182,10 @@ pub async fn clear() -> Result<(), Error> {
     for route in netlink.own_routes().await? {
         netlink.delete_route("of the pod network", route).await?;
     }
-    netlink.remove(tunnel::NAME).await
+    for family in IpFamily::BOTH {
+        netlink.remove(tunnel::name(family)).await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

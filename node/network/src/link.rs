@@ -1,11 +1,11 @@
 //! Netlink client for interfaces, addresses, neighbours and routes.
 
-use crate::Error;
+use crate::{Error, route::ROUTE_PROTOCOL};
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use netlink_packet_route::{
-    AddressFamily, RouteNetlinkMessage,
-    address::{AddressAttribute, AddressMessage},
+    RouteNetlinkMessage,
+    address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope},
     link::{LinkAttribute, LinkMessage},
     route::{RouteMessage, RouteProtocol},
 };
@@ -13,12 +13,9 @@ use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::{Handle, LinkMessageBuilder, LinkUnspec, MulticastGroup, RouteMessageBuilder};
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 use tokio::task::JoinHandle;
-
-/// Routing protocol number that marks the routes of this crate (`ip route show proto 84`).
-pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(84);
 
 /// A netlink connection to the network namespace of the thread that opened it.
 pub(crate) struct Netlink {
@@ -79,14 +76,27 @@ impl Netlink {
         }
     }
 
+    /// Adds a single address, which is usable at once. An existing one is not replaced: the kernel would
+    /// announce that, and so cause the next sync.
+    pub(crate) async fn add_address(&self, index: u32, ip: IpAddr) -> Result<(), Error> {
+        let mut request = self.handle.address().add(index, ip, IpNet::from(ip).prefix_len());
+        request.message_mut().header.flags.set(AddressHeaderFlags::Nodad, ip.is_ipv6());
+        match request.execute().await {
+            Err(error) if !is_errno(&error, nix::libc::EEXIST) => {
+                Err(Error::netlink(format!("set address {ip}"))(error))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Adds a permanent neighbour entry.
     pub(crate) async fn set_neighbour(
         &self,
         index: u32,
-        ip: Ipv4Addr,
+        ip: IpAddr,
         mac: [u8; 6],
     ) -> Result<(), Error> {
-        let request = self.handle.neighbours().add(index, IpAddr::V4(ip)).link_local_address(&mac);
+        let request = self.handle.neighbours().add(index, ip).link_local_address(&mac);
         let added = request.replace().execute().await;
         added.map_err(Error::netlink(format!("set neighbour {ip}")))
     }
@@ -107,29 +117,39 @@ impl Netlink {
         }
     }
 
-    /// IPv4 subnets to which this host is directly connected.
-    pub(crate) async fn subnets(&self) -> Result<Vec<Ipv4Net>, Error> {
+    /// Subnets to which this host is directly connected.
+    pub(crate) async fn subnets(&self) -> Result<Vec<IpNet>, Error> {
         let all = self.handle.address().get().execute().try_collect::<Vec<_>>().await;
         let subnet = |one: &AddressMessage| {
             let ip = one.attributes.iter().find_map(|attribute| match attribute {
-                AddressAttribute::Address(IpAddr::V4(ip)) => Some(*ip),
+                AddressAttribute::Address(ip) => Some(*ip),
                 _ => None,
             })?;
-            Ipv4Net::new(ip, one.header.prefix_len).ok()
+            IpNet::new(ip, one.header.prefix_len).ok()
         };
         Ok(all.map_err(Error::netlink("list addresses"))?.iter().filter_map(subnet).collect())
     }
 
-    /// IPv4 routes of this crate in the main table.
+    /// Routes of this crate.
     pub(crate) async fn own_routes(&self) -> Result<Vec<RouteMessage>, Error> {
-        let all = RouteMessageBuilder::<Ipv4Addr>::new().build();
-        let all = self.handle.route().get(all).execute().try_collect::<Vec<_>>().await;
-        let mut all = all.map_err(Error::netlink("list routes"))?;
-        all.retain(|route| {
-            route.header.address_family == AddressFamily::Inet
-                && route.header.protocol == ROUTE_PROTOCOL
-        });
-        Ok(all)
+        self.routes(ROUTE_PROTOCOL).await
+    }
+
+    pub(crate) async fn routes(&self, protocol: RouteProtocol) -> Result<Vec<RouteMessage>, Error> {
+        let mut found = Vec::new();
+        for request in [
+            RouteMessageBuilder::<Ipv4Addr>::new().build(),
+            RouteMessageBuilder::<Ipv6Addr>::new().build(),
+        ] {
+            // A kernel without IPv6 responds with the routes of all families.
+            let wanted = (request.header.address_family, protocol);
+            let all = self.handle.route().get(request).execute().try_collect::<Vec<_>>().await;
+            let all = all.map_err(Error::netlink("list routes"))?.into_iter();
+            found.extend(
+                all.filter(|one| (one.header.address_family, one.header.protocol) == wanted),
+            );
+        }
+        Ok(found)
     }
 }
 
@@ -138,7 +158,13 @@ pub type LinkChanges = BoxStream<'static, ()>;
 
 /// Subscribes to [`LinkChanges`] in the network namespace of this thread.
 pub(crate) fn changes() -> Result<LinkChanges, Error> {
-    let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
+    let groups = [
+        MulticastGroup::Link,
+        MulticastGroup::Ipv4Ifaddr,
+        MulticastGroup::Ipv4Route,
+        MulticastGroup::Ipv6Ifaddr,
+        MulticastGroup::Ipv6Route,
+    ];
     let opened = rtnetlink::new_multicast_connection(&groups);
     let (connection, handle, messages) = opened.map_err(Error::io("open", "rtnetlink"))?;
     let netlink = Netlink { handle, task: tokio::spawn(connection) };
@@ -156,6 +182,7 @@ fn is_relevant(payload: &NetlinkPayload<RouteNetlinkMessage>) -> bool {
     let NetlinkPayload::InnerMessage(message) = payload else { return true };
     match message {
         RouteNetlinkMessage::NewRoute(_) => false,
+        RouteNetlinkMessage::NewAddress(address) => address.header.scope != AddressScope::Link,
         RouteNetlinkMessage::DelRoute(route) => route.header.protocol == ROUTE_PROTOCOL,
         _ => true,
     }
@@ -196,4 +223,16 @@ pub(crate) fn set_sysctl_if_supported(name: &str, value: &str) -> Result<(), Err
         Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }
+}
+
+/// Enables IPv6 on an interface, even if the host's default for new ones is off.
+pub(crate) fn enable_ipv6(interface: &str) -> Result<(), Error> {
+    set_sysctl(&format!("ipv6/conf/{interface}/disable_ipv6"), "0")
+}
+
+/// FNV-1a hash, for names and hardware addresses that are stable across releases.
+pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }

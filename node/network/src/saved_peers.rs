@@ -1,19 +1,25 @@
 //! The last known other nodes, in a file, so that an agent without a master can set their routes.
 
 use crate::{Config, Error, Peer};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 const FILE: &str = "peers.json";
 
-/// Name, address and pod ranges of a node.
-type Row = (String, Ipv4Addr, Vec<String>);
+/// Name, address and pod ranges of a node, and whether it needs the tunnel.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Row(
+    String,
+    IpAddr,
+    Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")] bool,
+);
 
 /// Reads the file; `None` if it is missing or damaged.
 pub(crate) fn load(config: &Config) -> Option<Vec<Peer>> {
     let bytes = std::fs::read(config.state_dir.join(FILE)).ok()?;
-    let peer = |(node_name, node_ip, ranges): Row| {
+    let peer = |Row(node_name, node_ip, ranges, needs_tunnel)| {
         let pod_cidrs = ranges.iter().map(|range| range.parse().ok()).collect::<Option<_>>()?;
-        Some(Peer { node_name, node_ip, pod_cidrs })
+        Some(Peer { node_name, node_ip, pod_cidrs, needs_tunnel })
     };
     serde_json::from_slice::<Vec<Row>>(&bytes).ok()?.into_iter().map(peer).collect()
 }
@@ -24,10 +30,11 @@ pub(crate) fn save(config: &Config, peers: &[Peer]) -> Result<(), Error> {
         return Ok(());
     }
     let row = |peer: &Peer| {
-        (
+        Row(
             peer.node_name.clone(),
             peer.node_ip,
             peer.pod_cidrs.iter().map(ToString::to_string).collect(),
+            peer.needs_tunnel,
         )
     };
     let rows: Vec<Row> = peers.iter().map(row).collect();

@@ -1,32 +1,45 @@
 //! Addresses and interfaces of pods, stored in a file that a restarted agent reads.
 
-use crate::{Config, Error, PodAddress, ipam::Pool};
-use ipnet::Ipv4Net;
+use crate::{Config, Error, PodAddress, ipam::Pool, link::fnv1a, tunnel};
+use ipnet::IpNet;
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, HashSet},
     fs, io,
-    net::Ipv4Addr,
+    net::IpAddr,
     path::PathBuf,
 };
+use stdx::PerFamily;
 
 /// Name prefix of pod interfaces.
-pub(crate) const INTERFACE_PREFIX: &str = "pod";
+pub const INTERFACE_PREFIX: &str = "pod";
+
+/// Whether an interface of the host leads to a pod.
+pub(crate) fn is_pod_interface(name: &str) -> bool {
+    let digits = name.strip_prefix(INTERFACE_PREFIX).unwrap_or_default();
+    digits.len() == 12 && digits.chars().all(|c| c.is_ascii_hexdigit())
+}
 
 /// Address and interface of a pod.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     /// `namespace/name` of the pod, for readers of the file.
     pub(crate) name: String,
-    pub(crate) ip: Ipv4Addr,
+    #[serde(rename = "ip")]
+    pub(crate) ips: PerFamily<IpAddr>,
     /// Name of the interface on the host.
     pub(crate) interface: String,
 }
 
 impl Lease {
     pub(crate) fn into_address(self, config: &Config) -> PodAddress {
-        PodAddress { ip: self.ip, host_interface: self.interface, mtu: config.mtu }
+        PodAddress {
+            ip: self.ips.primary(),
+            ips: self.ips,
+            host_interface: self.interface,
+            mtu: tunnel::pod_mtu(config),
+        }
     }
 }
 
@@ -34,13 +47,14 @@ impl Lease {
 #[derive(Default, Serialize, Deserialize)]
 struct AddressFile {
     pods: BTreeMap<String, Lease>,
+    #[serde(default)]
+    pool: Pool,
 }
 
 /// All leases, and the pool of their addresses.
 pub(crate) struct State {
     path: PathBuf,
-    range: Ipv4Net,
-    pool: Pool,
+    ranges: PerFamily<IpNet>,
     file: AddressFile,
 }
 
@@ -49,8 +63,8 @@ impl State {
     pub(crate) fn open(config: &Config) -> Result<Self, Error> {
         let dir = &config.state_dir;
         fs::create_dir_all(dir).map_err(Error::io("create directory", dir))?;
-        let (path, range) = (dir.join("addresses.json"), config.pod_cidr);
-        let mut state = Self { path, range, pool: Pool::new(range), file: AddressFile::default() };
+        let (path, ranges) = (dir.join("addresses.json"), config.usable_ranges()?);
+        let mut state = Self { path, ranges, file: AddressFile::default() };
         state.reload()?;
         Ok(state)
     }
@@ -66,8 +80,6 @@ impl State {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(Error::io("read", path)(error)),
         };
-        self.file.pods.values().for_each(|lease| self.pool.release(lease.ip));
-        file.pods.values().for_each(|lease| self.pool.mark(lease.ip));
         self.file = file;
         Ok(())
     }
@@ -89,12 +101,13 @@ impl State {
         if let Some(lease) = self.file.pods.get(uid) {
             return Ok(lease.clone());
         }
-        let ip = self.pool.allocate().ok_or(Error::Exhausted(self.range))?;
-        let lease = Lease { name: name.to_owned(), ip, interface: self.unused_interface_name(uid) };
+        let used = self.file.pods.values().flat_map(|lease| lease.ips.iter()).collect();
+        let ips = self.file.pool.allocate(self.ranges, &used).map_err(Error::Exhausted)?;
+        let lease =
+            Lease { name: name.to_owned(), ips, interface: self.unused_interface_name(uid) };
         self.file.pods.insert(uid.to_owned(), lease.clone());
         if let Err(error) = self.save() {
             self.file.pods.remove(uid);
-            self.pool.release(ip);
             return Err(error);
         }
         Ok(lease)
@@ -104,7 +117,7 @@ impl State {
     pub(crate) fn release(&mut self, uid: &str) -> Result<(), Error> {
         let _lock = self.lock_for_change()?;
         let Some(lease) = self.file.pods.remove(uid) else { return Ok(()) };
-        self.pool.release(lease.ip);
+        self.file.pool.release(lease.ips);
         self.save()
     }
 
@@ -145,29 +158,36 @@ impl State {
     }
 }
 
-/// FNV-1a hash, which is stable across releases.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn config(dir: &std::path::Path, node_ip: &str) -> Config {
+        let ranges = "10.1.0.0/24,fd01::/64";
+        let config = serde_json::json!({
+            "nodeName": "n", "nodeIp": node_ip, "podCidr": ranges, "clusterCidr": ranges, "stateDir": dir,
+        });
+        serde_json::from_value(config).unwrap()
+    }
+
+    #[test]
+    fn pods_of_an_ipv4_file_keep_their_address_and_new_ones_get_the_families_of_the_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let released =
+            r#"{"pods": {"old": {"name": "a/b", "ip": "10.1.0.1", "interface": "pod0"}}}"#;
+        fs::write(dir.path().join("addresses.json"), released).unwrap();
+        let open = |node_ip| State::open(&config(dir.path(), node_ip)).unwrap();
+        let acquire = |node_ip, uid| open(node_ip).acquire(uid, "a/b").unwrap().ips.to_string();
+        assert_eq!(acquire("10.0.0.1,fd00::1", "old"), "10.1.0.1");
+        assert_eq!(acquire("fd00::1,10.0.0.1", "new"), "fd01::1,10.1.0.2");
+        open("10.0.0.1").release("new").unwrap();
+        assert_eq!(acquire("10.0.0.1", "next"), "10.1.0.3", "the history outlives the process");
+    }
+
     #[test]
     fn an_address_file_emptied_by_a_power_failure_counts_as_missing() {
         let dir = tempfile::tempdir().unwrap();
-        let config = Config {
-            node_name: "n".into(),
-            node_ip: Ipv4Addr::new(10, 0, 0, 1),
-            pod_cidr: "10.1.0.0/24".parse().unwrap(),
-            cluster_cidr: "10.1.0.0/16".parse().unwrap(),
-            service_cidr: None,
-            state_dir: dir.path().to_owned(),
-            mtu: None,
-        };
+        let config = config(dir.path(), "10.0.0.1");
         State::open(&config).unwrap();
         for content in [&b""[..], &[0; 512]] {
             fs::write(dir.path().join("addresses.json"), content).unwrap();

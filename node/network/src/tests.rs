@@ -3,6 +3,7 @@
 //!
 //! Needs root; skipped without it.
 
+mod families;
 mod plugin;
 
 use super::*;
@@ -101,42 +102,57 @@ impl Lab {
 
     /// Opens the pod network of a node.
     async fn network(&self, name: &str, ip: Ipv4Addr, range: &str) -> Network {
-        let config = Config {
+        let config = self.config(name, &ip.to_string(), range);
+        self.on(name, || Network::new(config)).await
+    }
+
+    fn config(&self, name: &str, ips: &str, ranges: &str) -> Config {
+        Config {
             node_name: name.to_owned(),
-            node_ip: ip,
-            pod_cidr: range.parse().unwrap(),
-            cluster_cidr: "10.244.0.0/16".parse().unwrap(),
-            service_cidr: Some("10.96.0.0/16".parse().unwrap()),
+            node_ip: ips.parse().unwrap(),
+            pod_cidr: ranges.parse().unwrap(),
+            cluster_cidr: "10.244.0.0/16,fd44::/16".parse().unwrap(),
+            service_cidr: Some("10.96.0.0/16,fd96::/112".parse().unwrap()),
             state_dir: self.dir.path().join(format!("{name}.state")),
             mtu: None,
-        };
-        self.on(name, || Network::new(config)).await
+            routing: Routing::Auto,
+            uses_plugins: false,
+        }
     }
 
     /// Accepts one connection in a namespace and sends the client's address. Returns the port.
     async fn listen(&self, name: &str) -> u16 {
         let path = self.path(name);
-        let listener = netns::enter(&path, || TcpListener::bind("0.0.0.0:0").unwrap());
+        let listener = netns::enter(&path, || TcpListener::bind("[::]:0").unwrap());
         let listener = listener.await.unwrap();
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
             let (mut stream, peer) = listener.accept().unwrap();
-            write!(stream, "{}", peer.ip()).unwrap();
+            write!(stream, "{}", peer.ip().to_canonical()).unwrap();
         });
         port
     }
 
     /// Connects from a namespace and returns what the server sends.
-    async fn connect(&self, name: &str, to: (Ipv4Addr, u16)) -> std::io::Result<String> {
+    async fn connect(&self, name: &str, to: (IpAddr, u16)) -> std::io::Result<String> {
         netns::enter(&self.path(name), move || {
             let to = SocketAddr::from(to);
-            let mut stream = TcpStream::connect_timeout(&to, Duration::from_secs(3))?;
+            let mut stream = TcpStream::connect_timeout(&to, stdx::wait::WAIT_TIMEOUT)?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer)?;
             Ok(answer)
         })
         .await
         .unwrap()
+    }
+}
+
+fn peer(name: &str, ip: impl Into<IpAddr>, range: &str) -> Peer {
+    Peer {
+        node_name: name.into(),
+        node_ip: ip.into(),
+        pod_cidrs: vec![range.parse().unwrap()],
+        needs_tunnel: false,
     }
 }
 
@@ -172,11 +188,6 @@ async fn pods_and_nodes_reach_pods_on_the_same_and_on_other_nodes() {
     lab.wire(("h1", ip1), ("h2", ip2)).await;
     let n1 = lab.network("h1", ip1, "10.244.1.0/24").await;
     let n2 = lab.network("h2", ip2, "10.244.2.0/24").await;
-    let peer = |name: &str, node_ip, range: &str| Peer {
-        node_name: name.into(),
-        node_ip,
-        pod_cidrs: vec![range.parse().unwrap()],
-    };
     let peers = vec![peer("h1", ip1, "10.244.1.0/24"), peer("h2", ip2, "10.244.2.0/24")];
     for (host, network) in [("h1", &n1), ("h2", &n2)] {
         let (network, peers) = (network.clone(), peers.clone());
@@ -185,7 +196,8 @@ async fn pods_and_nodes_reach_pods_on_the_same_and_on_other_nodes() {
     let a = lab.set_up_pod("h1", &n1, "a").await.ip;
     let b = lab.set_up_pod("h1", &n1, "b").await.ip;
     let c = lab.set_up_pod("h2", &n2, "c").await.ip;
-    let connections = [("a", a, "b", b), ("a", a, "c", c), ("c", c, "a", a), ("h1", ip1, "a", a)];
+    let connections =
+        [("a", a, "b", b), ("a", a, "c", c), ("c", c, "a", a), ("h1", ip1.into(), "a", a)];
     for (from, source, to, target) in connections {
         let port = lab.listen(to).await;
         assert_eq!(lab.connect(from, (target, port)).await.unwrap(), source.to_string());
@@ -210,7 +222,7 @@ async fn connections_to_unused_pod_addresses_are_rejected() {
     let lab = Lab::new(&["unused", "router", "g"]).await;
     let network = lab.single_node("unused").await;
     lab.set_up_pod("unused", &network, "g").await;
-    let result = lab.connect("g", (Ipv4Addr::new(10, 244, 1, 99), 80)).await;
+    let result = lab.connect("g", (Ipv4Addr::new(10, 244, 1, 99).into(), 80)).await;
     assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::HostUnreachable);
     lab.remove().await;
 }
@@ -268,11 +280,7 @@ async fn pods_reach_each_other_through_a_tunnel_when_a_router_is_between_their_n
     for ((host, ip, range), pod) in nodes.into_iter().zip(["d", "e"]) {
         let network = lab.network(host, ip, range).await;
         let request = request(&lab, pod);
-        let peers = nodes.map(|(name, node_ip, range)| Peer {
-            node_name: name.into(),
-            node_ip,
-            pod_cidrs: vec![range.parse().unwrap()],
-        });
+        let peers = nodes.map(|(name, ip, range)| peer(name, ip, range));
         let set_up = lab.on(host, move || async move {
             network.sync_routes(&peers).await?;
             network.sync_routes(&peers).await?;
@@ -299,8 +307,7 @@ async fn sync_restores_the_routes_of_a_link_that_was_down() {
     let (ip1, ip2) = (Ipv4Addr::new(192, 168, 78, 1), Ipv4Addr::new(192, 168, 78, 2));
     lab.wire(("r1", ip1), ("r2", ip2)).await;
     let network = lab.network("r1", ip1, "10.244.1.0/24").await;
-    let range = "10.244.2.0/24".parse().unwrap();
-    let peers = [Peer { node_name: "r2".into(), node_ip: ip2, pod_cidrs: vec![range] }];
+    let peers = [peer("r2", ip2, "10.244.2.0/24")];
     lab.on("r1", move || async move {
         let netlink = Netlink::open()?;
         network.sync_routes(&peers).await?;
@@ -327,9 +334,7 @@ async fn deleted_routes_are_noticed_and_restored_even_after_a_restart() {
     let lab = Lab::new(&["flushed", "router", "l"]).await;
     let network = lab.single_node("flushed").await;
     let ip = lab.set_up_pod("flushed", &network, "l").await.ip;
-    let pod_cidrs = vec!["10.244.2.0/24".parse().unwrap()];
-    let peers =
-        [Peer { node_name: "other".into(), node_ip: Ipv4Addr::new(192, 168, 79, 2), pod_cidrs }];
+    let peers = [peer("other", [192, 168, 79, 2], "10.244.2.0/24")];
     lab.on("flushed", move || async move { network.sync_routes(&peers).await }).await;
     let restarted = lab.network("flushed", SINGLE_NODE_IP, "10.244.1.0/24").await;
     lab.on("flushed", move || async move {
@@ -352,14 +357,18 @@ async fn deleted_routes_are_noticed_and_restored_even_after_a_restart() {
 fn a_pod_range_that_is_too_small_or_contains_the_node_is_rejected() {
     let config = |range: &str| Config {
         node_name: "n".into(),
-        node_ip: Ipv4Addr::new(10, 0, 0, 1),
+        node_ip: Ipv4Addr::new(10, 0, 0, 1).into(),
         pod_cidr: range.parse().unwrap(),
         cluster_cidr: "10.0.0.0/8".parse().unwrap(),
         service_cidr: None,
         state_dir: PathBuf::new(),
         mtu: None,
+        routing: Routing::Auto,
+        uses_plugins: false,
     };
     assert!(config("10.1.0.0/31").check().is_err());
     assert!(config("10.0.0.0/24").check().is_err());
+    assert!(config("10.1.0.0/24,fd01::/127").check().is_err());
+    assert!(config("fd01::/64").check().unwrap_err().to_string().contains("an IPv6 address"));
     assert!(config("10.1.0.0/24").check().is_ok());
 }

@@ -47,8 +47,8 @@ pub use stats::{NodeStats, Stats};
 pub use traits::{Containers, Features, Handler, Images, Runtime};
 pub use types::{
     AppArmor, Container, ContainerConfig, ContainerState, Device, Event, Exec, Exit, IdRange,
-    Image, ImageMount, Mount, NODE_PODS_ACCESSIBLE, NamespaceMode, Resources, RunAs, Sandbox,
-    SandboxConfig, Seccomp, SecurityContext, Version,
+    Image, ImageMount, Mount, NODE_PODS_ACCESSIBLE, NamespaceMode, PortMapping, Resources, RunAs,
+    Sandbox, SandboxConfig, Seccomp, SecurityContext, Version,
 };
 
 use std::collections::BTreeMap;

@@ -48,6 +48,7 @@ pub trait Runtime: Containers + Images {
         Ok(())
     }
     /// Sets the CNI configuration of the Pod network, for a driver with [`Features::owns_network`].
+    /// Null leaves the network to the configuration that the engine finds.
     fn set_network(&self, _plugin: serde_json::Value) {}
     /// Sets the current term of the node's lease. Needs [`Features::self_fencing`].
     async fn set_lease(&self, _term: lease::Term) -> Result<()> {

@@ -34,6 +34,17 @@ pub struct IdRange {
     pub length: u32,
 }
 
+/// A `hostPort` of a pod.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PortMapping {
+    /// `TCP`, `UDP` or `SCTP`.
+    pub protocol: String,
+    /// Address of the node; `None` for all of both families.
+    pub host_ip: Option<IpAddr>,
+    pub host_port: u16,
+    pub container_port: u16,
+}
+
 /// Settings of a pod sandbox.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct SandboxConfig {
@@ -52,6 +63,12 @@ pub struct SandboxConfig {
     /// Network namespace created and deleted by the caller. Without one, the runtime creates a
     /// namespace that has only a loopback interface.
     pub netns: Option<PathBuf>,
+    /// Host ports for the CNI plugins of an engine.
+    #[serde(default)]
+    pub port_mappings: Vec<PortMapping>,
+    /// Annotations of the pod for the CNI plugins of an engine.
+    #[serde(default)]
+    pub annotations: BTreeMap<String, String>,
     pub ipc: NamespaceMode,
     /// Process namespace: `Node` for hostPID.
     pub pid: NamespaceMode,

@@ -9,7 +9,7 @@ fn settings() -> (TempDir, Settings) {
     let dir = temporary.path();
     let settings = Settings {
         name: "n1".into(),
-        ip: [10, 0, 0, 1].into(),
+        ip: "10.0.0.1,fd00::1".parse().unwrap(),
         cert_dir: dir.join("pki"),
         kubeconfig: dir.join("kubelet.conf"),
         proxy_kubeconfig: Some(dir.join("proxy.conf")),
@@ -51,7 +51,7 @@ async fn a_master_signs_the_certificates_of_its_node() {
     let serving = std::fs::read(settings.cert_dir.join("kubelet.crt")).expect("a certificate");
     assert!(authority.has_issued(&serving));
     let serving = Certificate::from_pem(&serving).expect("a certificate");
-    assert_eq!(serving.ips, [settings.ip]);
+    assert_eq!(serving.ips, settings.ip.iter().collect::<Vec<_>>());
     assert!(matches!(certificates.state_of_serving(), Ok(State::Good(_))));
 }
 

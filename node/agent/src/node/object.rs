@@ -103,12 +103,10 @@ pub(crate) fn status(
     images: &[Image],
 ) -> NodeStatus {
     let address = |type_: &str, address: String| NodeAddress { address, type_: type_.into() };
+    let internal = config.node_ips().iter().map(|ip| address("InternalIP", ip.to_string()));
     let port = config.listen.map(|at| DaemonEndpoint { port: i32::from(at.port()) });
     NodeStatus {
-        addresses: Some(vec![
-            address("InternalIP", config.node_ip.to_string()),
-            address("Hostname", config.name.clone()),
-        ]),
+        addresses: Some(internal.chain([address("Hostname", config.name.clone())]).collect()),
         allocatable: Some(allocatable(config, capacity)),
         capacity: Some(capacity.clone()),
         daemon_endpoints: Some(NodeDaemonEndpoints { kubelet_endpoint: port }),

@@ -5,7 +5,7 @@ use super::{machine, object};
 use crate::config::Config;
 use crate::error::{Error, Result};
 use client::{Client, Informers, Patch, Selection};
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeSpec, NodeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -13,6 +13,7 @@ use runtime::Version;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::PerFamily;
 use stdx::Shutdown;
 use stdx::backoff::Backoff;
 use tokio::sync::Notify;
@@ -23,12 +24,12 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 const POD_CIDR_FILE: &str = "pod-cidr";
 
 /// Pod CIDR of the last registration, for a start without masters.
-pub(crate) fn last_pod_cidr(config: &Config) -> Option<Ipv4Net> {
+pub(crate) fn last_pod_cidr(config: &Config) -> Option<PerFamily<IpNet>> {
     std::fs::read_to_string(config.data_dir.join(POD_CIDR_FILE)).ok()?.parse().ok()
 }
 
 /// Stores the value of [`last_pod_cidr`]. A full disk must not keep the agent from starting.
-pub(crate) fn save_pod_cidr(config: &Config, pod_cidr: Ipv4Net) {
+pub(crate) fn save_pod_cidr(config: &Config, pod_cidr: PerFamily<IpNet>) {
     let path = config.data_dir.join(POD_CIDR_FILE);
     if last_pod_cidr(config) != Some(pod_cidr)
         && let Err(error) = stdx::file::replace(&path, pod_cidr.to_string().as_bytes(), 0o600)
@@ -43,7 +44,7 @@ pub(crate) async fn register(
     client: &Client,
     runtime: &Version,
     shutdown: &Shutdown,
-) -> Result<Ipv4Net> {
+) -> Result<PerFamily<IpNet>> {
     let registration = async {
         let node = register_with_retry(config, client, runtime, None).await?;
         match pod_cidr(&node)? {
@@ -61,23 +62,23 @@ pub(crate) async fn register_again(
     config: &Config,
     client: &Client,
     runtime: &Version,
-    pod_cidr: Ipv4Net,
+    pod_cidr: PerFamily<IpNet>,
 ) -> Result<()> {
     tracing::info!(node = config.name, "node object is gone, registering again");
     register_with_retry(config, client, runtime, Some(pod_cidr)).await.map(drop)
 }
 
-/// The IPv4 pod CIDR of a Node; `None` while it has none at all.
-fn pod_cidr(node: &Node) -> Result<Option<Ipv4Net>> {
+/// The pod CIDRs of a Node; `None` while it has none at all.
+fn pod_cidr(node: &Node) -> Result<Option<PerFamily<IpNet>>> {
     let spec = node.spec.as_ref();
     let all = spec.and_then(|spec| spec.pod_cidrs.clone()).unwrap_or_default();
     let first = spec.and_then(|spec| spec.pod_cidr.clone());
-    let mut cidrs = all.iter().chain(&first).filter(|cidr| !cidr.is_empty()).peekable();
-    if cidrs.peek().is_none() {
-        return Ok(None);
-    }
-    let ipv4 = cidrs.find_map(|cidr| cidr.parse::<Ipv4Net>().ok());
-    ipv4.map(Some).ok_or_else(|| Error::Config("the node has no IPv4 pod CIDR".into()))
+    let parse = |cidr: &String| {
+        cidr.parse::<IpNet>()
+            .map_err(|_| Error::Config(format!("the node's pod CIDR {cidr:?} is invalid")))
+    };
+    let cidrs = all.iter().chain(&first).filter(|cidr| !cidr.is_empty());
+    Ok(PerFamily::first_of(cidrs.map(parse).collect::<Result<Vec<_>>>()?))
 }
 
 /// Creates or updates the Node, with retries unless the API server finds it invalid.
@@ -85,7 +86,7 @@ async fn register_with_retry(
     config: &Config,
     client: &Client,
     runtime: &Version,
-    pod_cidr: Option<Ipv4Net>,
+    pod_cidr: Option<PerFamily<IpNet>>,
 ) -> Result<Node> {
     let mut backoff = Backoff::new(RETRY_DELAY, MAX_RETRY_DELAY);
     let mut failures = stdx::FailureLog::new(format!("registration of node {}", config.name));
@@ -105,7 +106,7 @@ async fn create_or_update(
     config: &Config,
     client: &Client,
     runtime: &Version,
-    pod_cidr: Option<Ipv4Net>,
+    pod_cidr: Option<PerFamily<IpNet>>,
 ) -> Result<Node> {
     if let Some(node) = client.find::<Node>("", &config.name).await? {
         let labels = object::labels(config);
@@ -139,8 +140,8 @@ async fn create_or_update(
     let mut node = object::node(config, status);
     if let Some(pod_cidr) = pod_cidr {
         node.spec = Some(NodeSpec {
-            pod_cidr: Some(pod_cidr.to_string()),
-            pod_cidrs: Some(vec![pod_cidr.to_string()]),
+            pod_cidr: Some(pod_cidr.primary().to_string()),
+            pod_cidrs: Some(pod_cidr.iter().map(|cidr| cidr.to_string()).collect()),
             ..node.spec.unwrap_or_default()
         });
     }
@@ -154,7 +155,7 @@ async fn wait_for_pod_cidr(
     config: &Config,
     client: &Client,
     shutdown: &Shutdown,
-) -> Result<Ipv4Net> {
+) -> Result<PerFamily<IpNet>> {
     let stop = shutdown.child();
     let informers = Informers::new(client.clone(), stop.clone());
     let fields = format!("metadata.name={}", config.name);

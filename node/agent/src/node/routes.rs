@@ -1,14 +1,18 @@
 //! Routes to Pods: they follow the Node objects, and come back when another program removes them.
 
 use crate::config::Config;
-use client::Informer;
+use client::{Client, Informer, Informers, Patch};
 use futures::{FutureExt, StreamExt};
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
-use network::{LinkChanges, Network, Peer};
+use k8s_openapi::api::networking::v1::ServiceCIDR;
+use network::{LinkChanges, Network, Peer, Routing};
+use serde_json::json;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::backoff::Backoff;
+use stdx::{HasFamily, PerFamily};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -18,9 +22,18 @@ const AUDIT_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time to collect the changes of links, which come in bursts.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
+/// Annotation of a Node that all others have to reach through the tunnel.
+const TUNNEL_ANNOTATION: &str = "trireme.dev/needs-tunnel";
 
 /// Keeps the routes up to date until the future is dropped.
-pub(crate) async fn run(config: &Config, network: &Network, nodes: &Informer<Node>) {
+pub(crate) async fn run(
+    config: &Config,
+    client: &Client,
+    network: &Network,
+    informers: &Informers,
+) {
+    let Some(settings) = &config.network else { return };
+    let nodes = informers.of::<Node>();
     let changed = Arc::new(Notify::new());
     let notify = changed.clone();
     nodes.on_event(move |_| notify.notify_one());
@@ -28,8 +41,24 @@ pub(crate) async fn run(config: &Config, network: &Network, nodes: &Informer<Nod
         tracing::warn!(error = stdx::chain(&error), "links not watched, routes are only audited");
         futures::stream::pending().boxed()
     });
-    let peers = || nodes.has_synced().then(|| peers(config, &nodes.list()));
-    let sync = |peers: Option<Vec<Peer>>| async move {
+    let services = settings.routes_services.then(|| informers.of::<ServiceCIDR>());
+    let follow_services = async {
+        let Some(services) = &services else { return };
+        let notify = changed.clone();
+        services.on_event(move |_| notify.notify_one());
+        services.synced().await;
+        changed.notify_one();
+    };
+    let peers = || {
+        (
+            nodes.has_synced().then(|| peers(config, &nodes.list())),
+            services.as_ref().and_then(service_ranges),
+        )
+    };
+    let sync = |(peers, ranges): (Option<Vec<Peer>>, Option<Vec<IpNet>>)| async move {
+        if let Some(ranges) = ranges {
+            network.set_service_cidrs(ranges);
+        }
         match peers {
             Some(peers) => network.sync_routes(&peers).await,
             None => network.restore_routes().await,
@@ -37,15 +66,47 @@ pub(crate) async fn run(config: &Config, network: &Network, nodes: &Informer<Nod
     };
     tokio::join!(
         follow(peers, sync, &changed, links),
-        nodes.synced().map(|()| changed.notify_one())
+        nodes.synced().map(|()| changed.notify_one()),
+        follow_services,
+        announce(&config.name, settings.routing == Routing::Tunnel, client, &nodes)
     );
 }
 
-/// Calls `sync` when the peers change (`None` while they are unknown), when links change (the kernel
+/// Keeps [`TUNNEL_ANNOTATION`] of the own Node up to date.
+async fn announce(name: &str, forces_tunnel: bool, client: &Client, nodes: &Informer<Node>) {
+    let changed = Arc::new(Notify::new());
+    let notify = changed.clone();
+    nodes.on_event(move |_| notify.notify_one());
+    let mut failures = stdx::FailureLog::new(format!("update of annotation {TUNNEL_ANNOTATION}"));
+    loop {
+        while nodes.get("", name).is_some_and(|node| needs_tunnel(&node) != forces_tunnel) {
+            let patch = json!({"metadata": {"annotations": {TUNNEL_ANNOTATION: forces_tunnel.then_some("true")}}});
+            let patched = client.patch::<Node>("", name, Patch::Strategic(patch)).await.map(drop);
+            failures.record(&patched);
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        changed.notified().await;
+    }
+}
+
+fn needs_tunnel(node: &Node) -> bool {
+    node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(TUNNEL_ANNOTATION))
+}
+
+/// The sorted ranges of all ServiceCIDRs, once they are known.
+fn service_ranges(informer: &Informer<ServiceCIDR>) -> Option<Vec<IpNet>> {
+    let all = informer.has_synced().then(|| informer.list())?;
+    let texts = all.iter().filter_map(|one| one.spec.as_ref()?.cidrs.as_ref()).flatten();
+    let mut ranges: Vec<IpNet> = texts.filter_map(|text| text.parse().ok()).collect();
+    ranges.sort();
+    Some(ranges)
+}
+
+/// Calls `sync` when the peers or the ranges of Services change, when links change (the kernel
 /// drops the routes of a link that goes down) or routes are deleted, and at every audit.
-async fn follow<S: Future<Output = Result<(), network::Error>>>(
-    peers: impl Fn() -> Option<Vec<Peer>>,
-    sync: impl Fn(Option<Vec<Peer>>) -> S,
+async fn follow<T: Clone + PartialEq, S: Future<Output = Result<(), network::Error>>>(
+    peers: impl Fn() -> T,
+    sync: impl Fn(T) -> S,
     changed: &Notify,
     mut links: LinkChanges,
 ) {
@@ -88,28 +149,38 @@ async fn follow<S: Future<Output = Result<(), network::Error>>>(
 
 /// The other nodes with an address and a pod CIDR, sorted by name.
 fn peers(config: &Config, nodes: &[Arc<Node>]) -> Vec<Peer> {
-    let mut peers: Vec<Peer> = nodes.iter().filter_map(|node| peer(node)).collect();
+    let mut peers: Vec<Peer> = nodes.iter().filter_map(|node| families(node)).flatten().collect();
     peers.retain(|peer| peer.node_name != config.name);
     peers.sort_by(|one, other| one.node_name.cmp(&other.node_name));
     peers
 }
 
-/// Converts a Node; `None` without an address or a pod CIDR.
-fn peer(node: &Node) -> Option<Peer> {
+/// Converts a Node to a peer for each IP family; `None` without an address or a pod CIDR.
+fn families(node: &Node) -> Option<Vec<Peer>> {
     let addresses = node.status.as_ref()?.addresses.as_ref()?;
-    let mut internal = addresses.iter().filter(|address| address.type_ == "InternalIP");
-    let node_ip = internal.find_map(|address| address.address.parse().ok())?;
+    let internal = addresses.iter().filter(|address| address.type_ == "InternalIP");
+    let ips =
+        PerFamily::<IpAddr>::first_of(internal.filter_map(|address| address.address.parse().ok()))?;
     let spec = node.spec.as_ref()?;
     let all = spec.pod_cidrs.clone().or_else(|| spec.pod_cidr.clone().map(|one| vec![one]))?;
-    let pod_cidrs: Vec<Ipv4Net> = all.iter().filter_map(|range| range.parse().ok()).collect();
+    let pod_cidrs: Vec<IpNet> = all.iter().filter_map(|range| range.parse().ok()).collect();
     let node_name = node.metadata.name.clone()?;
-    (!pod_cidrs.is_empty()).then_some(Peer { node_name, node_ip, pod_cidrs })
+    let peers = ips.iter().map(|node_ip| Peer {
+        node_name: node_name.clone(),
+        node_ip,
+        pod_cidrs: pod_cidrs
+            .iter()
+            .copied()
+            .filter(|range| range.family() == node_ip.family())
+            .collect(),
+        needs_tunnel: needs_tunnel(node),
+    });
+    Some(peers.filter(|peer| !peer.pod_cidrs.is_empty()).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
     use tokio::sync::mpsc;
 
     #[test]
@@ -157,7 +228,7 @@ mod tests {
             assert!(at >= AUDIT_INTERVAL, "{at:?}");
         };
         tokio::select! {
-            () = follow(|| None, sync, &changed, links) => {}
+            () = follow(|| 0, sync, &changed, links) => {}
             () = seen => {}
         }
     }

@@ -24,16 +24,20 @@ pub(crate) enum RuntimeHealth {
 }
 
 impl RuntimeHealth {
-    /// Asks the runtime. Returns the reason why the node is not ready.
-    pub(crate) async fn check(&mut self, runtime: &dyn Runtime) -> Option<String> {
-        let error = runtime.check_ready().await.err();
+    /// Asks the runtime. Returns the reason why the node is not ready, which may be that of the network.
+    pub(crate) async fn check(
+        &mut self,
+        runtime: &dyn Runtime,
+        network: Option<String>,
+    ) -> Option<String> {
+        let error = runtime.check_ready().await.err().map(|error| stdx::chain(&error)).or(network);
         *self = match *self {
             _ if error.is_none() => Self::Ready,
             Self::Ready => Self::FailingSince(Instant::now()),
             Self::FailingSince(since) if since.elapsed() < TOLERANCE => *self,
             _ => Self::NotReady,
         };
-        error.filter(|_| matches!(self, Self::NotReady)).map(|error| stdx::chain(&error))
+        error.filter(|_| matches!(self, Self::NotReady))
     }
 
     /// Time until the next check.

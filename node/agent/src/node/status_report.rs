@@ -8,13 +8,14 @@ use crate::error::Result;
 use crate::node::runtime_health::RuntimeHealth;
 use crate::resource_list::ResourceList;
 use client::{Informer, Patch};
-use ipnet::Ipv4Net;
+use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus, NodeSystemInfo};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
+use stdx::PerFamily;
 use stdx::backoff::Backoff;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -26,7 +27,7 @@ pub(crate) struct StatusReporter {
     pub(crate) ctx: Arc<Ctx>,
     pub(crate) capacity: ResourceList,
     pub(crate) system_info: NodeSystemInfo,
-    pub(crate) pod_cidr: Ipv4Net,
+    pub(crate) pod_cidr: PerFamily<IpNet>,
     /// Conditions that the API server has, for their transition times.
     pub(crate) conditions: Vec<NodeCondition>,
 }
@@ -104,7 +105,8 @@ impl StatusReporter {
         let ctx = &self.ctx;
         // The list of images is not worth an error: peers then use other nodes.
         let images = ctx.runtime.list_images().await.unwrap_or_default();
-        let not_ready = health.check(&*ctx.runtime).await;
+        let network = Box::pin(crate::pod::cni::not_ready(ctx)).await;
+        let not_ready = health.check(&*ctx.runtime, network).await;
         let pressure = ctx.resources.pressure();
         let not_ready = ctx.node_shutdown.not_ready().or(not_ready);
         let now = Time(Timestamp::now());

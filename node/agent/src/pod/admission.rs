@@ -5,7 +5,7 @@ use super::{security_context, spec};
 use crate::resource_list::{ResourceList, milli_value_of};
 use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod};
 use runtime::{AppArmor, apparmor};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// Resources of the node that Pods can have.
@@ -162,7 +162,7 @@ fn conflicting_host_port(pod: &Pod, others: &[Arc<Pod>]) -> Option<Rejection> {
 }
 
 struct HostPort {
-    ip: Ipv4Addr,
+    ip: IpAddr,
     number: i32,
     protocol: String,
 }
@@ -176,7 +176,7 @@ fn host_ports(pod: &Pod) -> Vec<HostPort> {
     let host_port = |port: &ContainerPort| {
         let ip = port.host_ip.as_deref().and_then(|ip| ip.parse().ok());
         Some(HostPort {
-            ip: ip.unwrap_or(Ipv4Addr::UNSPECIFIED),
+            ip: ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             number: port.host_port.filter(|number| *number > 0)?,
             protocol: port.protocol.clone().unwrap_or_else(|| "TCP".into()),
         })

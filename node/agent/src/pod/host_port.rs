@@ -2,18 +2,19 @@
 
 use super::spec::{self, ContainerKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
+use runtime::PortMapping;
 use std::borrow::Cow;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// A port of the node that is forwarded to a Pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// Address of the node; unspecified for all addresses.
-    pub host_ip: Ipv4Addr,
+    /// Address of the node; unspecified for all addresses of its family.
+    pub host_ip: IpAddr,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: String,
     pub host_port: u16,
-    pub pod_ip: Ipv4Addr,
+    pub pod_ip: IpAddr,
     pub container_port: u16,
 }
 
@@ -28,11 +29,33 @@ pub trait HostPorts: Send + Sync + 'static {
 
 /// The host ports of a Pod with these addresses; none on the node's own network.
 pub(crate) fn of_pod(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
-    let ip = ips.iter().find_map(|ip| match ip {
-        IpAddr::V4(ip) => Some(*ip),
-        IpAddr::V6(_) => None,
-    });
-    let Some(pod_ip) = ip.filter(|_| !spec::host_network(pod)) else { return Vec::new() };
+    let forward = |port: &PortMapping, pod_ip: IpAddr| {
+        let all: IpAddr = if pod_ip.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let PortMapping { protocol, host_ip, host_port, container_port } = port.clone();
+        let host_ip = host_ip.unwrap_or(all);
+        (host_ip.is_ipv4() == pod_ip.is_ipv4()).then_some(HostPort {
+            host_ip,
+            protocol,
+            host_port,
+            pod_ip,
+            container_port,
+        })
+    };
+    mappings(pod)
+        .iter()
+        .flat_map(|port| ips.iter().filter_map(move |ip| forward(port, *ip)))
+        .collect()
+}
+
+/// The host ports that a Pod asks for; none on the node's own network.
+pub(super) fn mappings(pod: &Pod) -> Vec<PortMapping> {
+    if spec::host_network(pod) {
+        return Vec::new();
+    }
     let number = |port: i32| u16::try_from(port).ok().filter(|port| *port > 0);
     let lasting = |(kind, _): &(ContainerKind, Cow<Container>)| *kind != ContainerKind::Ephemeral;
     let containers = spec::containers(pod).into_iter().filter(lasting);
@@ -40,11 +63,10 @@ pub(crate) fn of_pod(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
     ports
         .filter_map(|port| {
             let host_ip = port.host_ip.as_deref().and_then(|ip| ip.parse().ok());
-            Some(HostPort {
-                host_ip: host_ip.unwrap_or(Ipv4Addr::UNSPECIFIED),
+            Some(PortMapping {
+                host_ip,
                 protocol: port.protocol.unwrap_or_else(|| "TCP".into()),
                 host_port: number(port.host_port?)?,
-                pod_ip,
                 container_port: number(port.container_port)?,
             })
         })
@@ -68,13 +90,13 @@ mod tests {
             });
             serde_json::from_value(json!({"spec": spec})).unwrap()
         };
-        let ips: Vec<IpAddr> = vec!["10.244.0.9".parse().unwrap()];
+        let ips: Vec<IpAddr> = vec!["10.244.0.9".parse().unwrap(), "fd00::9".parse().unwrap()];
         let found = of_pod(&pod(false), &ips);
         let short: Vec<String> = found
             .iter()
             .map(|p| format!("{} {}:{} {}", p.protocol, p.host_ip, p.host_port, p.container_port))
             .collect();
-        assert_eq!(short, ["UDP 0.0.0.0:5353 53", "TCP 10.0.0.1:8081 81"]);
+        assert_eq!(short, ["UDP 0.0.0.0:5353 53", "UDP :::5353 53", "TCP 10.0.0.1:8081 81"]);
         assert!(of_pod(&pod(true), &ips).is_empty());
     }
 }

@@ -65,7 +65,8 @@ fn stop_with_hook(ctx: &Arc<Ctx>, handle: &Arc<PodHandle>, running: &Container, 
         return;
     }
     handle.send(TaskResult::Fenced { container_id: running.id.clone() });
-    let ips = networking::existing_ips(ctx, &handle.id, &pod);
+    let ips =
+        networking::existing_ips(ctx, &handle.id, &pod, handle.runtime_pod().sandbox.as_ref());
     let ip = ips.first().copied().unwrap_or(ctx.config.node_ip);
     let stop = ContainerStop {
         ctx: ctx.clone(),

@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 mod api_object;
+pub(crate) mod cni;
 pub(crate) mod container_config;
 mod container_start;
 mod container_stop;

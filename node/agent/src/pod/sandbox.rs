@@ -31,13 +31,17 @@ pub(super) async fn create(
         user_namespace::check_handler(ctx, &handler)?;
         ids = Some(user_namespace::ids(&ctx.config, &id.uid).await?);
     }
-    let config = SandboxConfig {
+    let mut config = SandboxConfig {
         user_namespace: ids,
         netns: network.netns,
         handler,
         attempt,
         ..config(ctx, id, pod)
     };
+    if network.ips.is_empty() {
+        config.port_mappings = super::host_port::mappings(pod);
+        config.annotations = pod.metadata.annotations.clone().unwrap_or_default();
+    }
     if config.hostname.len() > MAX_HOSTNAME_BYTES {
         let (name, length) = (&config.hostname, config.hostname.len());
         return Err(Error::Pod(format!(
@@ -45,7 +49,16 @@ pub(super) async fn create(
              ({MAX_HOSTNAME_BYTES} characters is the max, {length} characters requested)"
         )));
     }
-    super::networking::verify(ctx, ctx.runtime.run_pod_sandbox(config).await?).await
+    let sandbox =
+        super::networking::verify(ctx, ctx.runtime.run_pod_sandbox(config).await?).await?;
+    if network.ips.is_empty() {
+        let ips = super::networking::existing_ips(ctx, id, pod, Some(&sandbox));
+        if let Err(error) = write_dns_files(ctx, id, pod, &ips).await {
+            ctx.runtime.remove_pod_sandbox(&sandbox.id).await?;
+            return Err(error);
+        }
+    }
+    Ok(sandbox)
 }
 
 /// Handler of the Pod's RuntimeClass; empty, which means the default runtime, without a class.

@@ -133,8 +133,14 @@ impl PodSource for PodWorkers {
         };
         // Without a pod network, addresses are made up.
         let is_reachable = self.ctx.network.is_some() && runtime_pod.is_sandbox_ready();
-        let ips =
-            is_reachable.then(|| super::networking::existing_ips(&self.ctx, &handle.id, &pod));
+        let ips = is_reachable.then(|| {
+            super::networking::existing_ips(
+                &self.ctx,
+                &handle.id,
+                &pod,
+                runtime_pod.sandbox.as_ref(),
+            )
+        });
         Some(ContainerTarget {
             pod_ip: ips.and_then(|ips| ips.first().copied()),
             sandbox_id: runtime_pod.sandbox.as_ref().map(|sandbox| sandbox.id.clone()),

@@ -57,6 +57,14 @@ impl Installer {
         if !loopback.exists() || self.own_files().contains(&loopback) {
             self.write(&loopback, &self.script, 0o755)?;
         }
+        if *plugin == Some(Value::Null) {
+            let path = networks.join(NETWORK_FILE);
+            let is_installed = self.own_files().contains(&path);
+            if is_installed {
+                fs::remove_file(&path).doing(|| format!("remove {}", path.display()))?;
+            }
+            return Ok(is_installed);
+        }
         let list = json!({"cniVersion": "1.0.0", "name": "trireme", "plugins": [&*plugin]});
         self.write(&networks.join(NETWORK_FILE), &format!("{list:#}\n"), 0o644)
     }
@@ -94,6 +102,18 @@ fn has_content(path: &Path, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_own_configuration_makes_way_for_another_network() {
+        let dir = tempfile::tempdir().unwrap();
+        let installer = Installer::open(&Config::new("n", dir.path()), dir.path()).unwrap();
+        let cni = dir.path().join("engine");
+        for (plugin, is_installed) in [(json!({}), true), (Value::Null, false)] {
+            installer.set(plugin);
+            assert!(installer.install(&cni, &cni).unwrap());
+            assert_eq!(cni.join(NETWORK_FILE).exists(), is_installed);
+        }
+    }
 
     #[test]
     fn a_plugin_of_another_package_is_neither_replaced_nor_removed() {

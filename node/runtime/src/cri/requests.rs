@@ -46,6 +46,8 @@ pub(super) fn sandbox(
             attempt: config.attempt,
         }),
         hostname: if has_network { config.hostname.clone() } else { String::new() },
+        port_mappings: config.port_mappings.iter().map(port_mapping).collect(),
+        annotations: config.annotations.clone().into_iter().collect(),
         log_directory: text(&log_dir(config)),
         labels: config.labels.clone().into_iter().chain(owner).collect(),
         linux: Some(pb::LinuxPodSandboxConfig {
@@ -59,6 +61,15 @@ pub(super) fn sandbox(
             resources: Some(resources(&config.resources, info)),
         }),
     })
+}
+
+fn port_mapping(port: &crate::PortMapping) -> pb::PortMapping {
+    pb::PortMapping {
+        protocol: pb::Protocol::from_str_name(&port.protocol).unwrap_or_default().into(),
+        container_port: port.container_port.into(),
+        host_port: port.host_port.into(),
+        host_ip: port.host_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+    }
 }
 
 fn namespaces(sandbox: &SandboxConfig, pid_target: Option<&str>) -> pb::NamespaceOption {

@@ -47,10 +47,13 @@ async fn inspect(inventory: &Inventory, id: String, config: SandboxConfig) -> Re
     let pinned =
         pinned.filter(|path| statfs(*path).is_ok_and(|fs| fs.filesystem_type() == NSFS_MAGIC));
     let netns = pinned.map(str::to_owned).or(pid(&info).map(|pid| format!("/proc/{pid}/ns/net")));
+    let ips = status.network.iter().flat_map(|network| {
+        std::iter::once(&network.ip).chain(network.additional_ips.iter().map(|other| &other.ip))
+    });
     Ok(Sandbox {
         id,
         netns: netns.filter(|_| config.network == NamespaceMode::Pod).map(PathBuf::from),
-        ips: status.network.iter().filter_map(|network| network.ip.parse().ok()).collect(),
+        ips: ips.filter_map(|ip| ip.parse().ok()).collect(),
         ready: status.state() == pb::PodSandboxState::Ready,
         created_at: status.created_at,
         config,

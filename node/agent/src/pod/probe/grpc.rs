@@ -30,7 +30,8 @@ pub(super) async fn check(
     match tokio::time::timeout(timeout, attempt(ip, port, service)).await {
         Ok(result) => result,
         Err(_) => Err(format!(
-            "timeout: failed to connect service \"{ip}:{port}\" within {}s: context deadline exceeded",
+            "timeout: failed to connect service \"{}\" within {}s: context deadline exceeded",
+            std::net::SocketAddr::new(ip, port),
             timeout.as_secs()
         )),
     }
@@ -59,7 +60,7 @@ fn encode_request(service: &str) -> Bytes {
 
 async fn attempt(ip: IpAddr, port: u16, service: &str) -> Result<(), String> {
     let plain = |error: &dyn std::fmt::Display| {
-        format!("failed to connect service \"{ip}:{port}\": {error}")
+        format!("failed to connect service \"{}\": {error}", std::net::SocketAddr::new(ip, port))
     };
     let stream = TcpStream::connect((ip, port)).await.map_err(|error| plain(&error))?;
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))

@@ -44,7 +44,8 @@ fn list_patch(old: Option<&Value>, new: &Value, key: &str) -> Value {
     let mut patch: Vec<Value> = Vec::new();
     for item in &new {
         let before = find(&old, item);
-        if before.as_ref() == Some(item) {
+        // A merge would put an added address before the primary one.
+        if key != "ip" && before.as_ref() == Some(item) {
             continue;
         }
         let mut item = item.clone();

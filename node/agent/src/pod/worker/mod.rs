@@ -110,7 +110,8 @@ impl Worker {
             state.terminate(TerminationCause::Rejected(rejection), now);
         }
         if runtime_pod.is_sandbox_ready() {
-            state.ips = networking::existing_ips(&ctx, &handle.id, &pod);
+            state.ips =
+                networking::existing_ips(&ctx, &handle.id, &pod, runtime_pod.sandbox.as_ref());
         }
         networking::open_host_ports(&ctx, &handle.id, &pod, &state.ips);
         let (client, shutdown) = (ctx.client.clone(), ctx.shutdown.clone());
@@ -397,7 +398,7 @@ impl Worker {
 
     fn status(&self) -> PodStatus {
         let host = HostInfo {
-            ips: vec![self.ctx.config.node_ip.to_string()],
+            ips: self.ctx.config.node_ips().iter().map(|ip| ip.to_string()).collect(),
             runtime_name: self.ctx.runtime_version.name.clone(),
         };
         crate::device_plugins::with_health(

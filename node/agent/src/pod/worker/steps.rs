@@ -80,6 +80,14 @@ impl Worker {
         };
         match created {
             Ok(sandbox) => {
+                if self.state.ips.is_empty() {
+                    self.state.ips = networking::existing_ips(
+                        &self.ctx,
+                        &self.handle.id,
+                        &self.pod,
+                        Some(&sandbox),
+                    );
+                }
                 let old = self.runtime_pod.sandbox.replace(sandbox);
                 self.runtime_pod.old_sandboxes.extend(old);
                 // Events of the sandbox's containers find the worker from here on.
