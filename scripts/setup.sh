@@ -61,6 +61,8 @@ find_missing() {
     [ -d /usr/share/zoneinfo ] || optional+=(tzdata)
   fi
   if is_for test && is_root; then
+    [ -x /usr/lib/cni/bridge ] || optional+=(containernetworking-plugins)
+    has iptables || optional+=(iptables)
     # For the unpacked crun and dockerd.
     has_library libyajl.so.2 || optional+=(libyajl2)
     has_library libdevmapper.so.1.02.1 || optional+=(libdevmapper1.02.1)
