@@ -13,6 +13,7 @@
 mod connect;
 mod masters;
 mod probe;
+mod read_to_end;
 mod server;
 mod token;
 

@@ -1,6 +1,6 @@
 //! Connections: TCP, TLS and HTTP/2.
 
-use super::Tls;
+use super::{Tls, read_to_end::ReadToEnd};
 use crate::{Error, error::Cause, kubeconfig};
 use bytes::Bytes;
 use http_body_util::Full;
@@ -75,6 +75,7 @@ impl Connector {
         .await
         .map_err(|_| "connection timed out")??;
         stream.set_nodelay(true)?;
+        let stream = ReadToEnd(stream);
         timeout(HANDSHAKE_TIMEOUT, async {
             if url.scheme() == "http" {
                 return http2(stream, cut).await;
