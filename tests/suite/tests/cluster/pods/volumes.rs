@@ -111,8 +111,7 @@ async fn memory_backed_empty_dir_is_limited() -> Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let ns = cluster.namespace("tmpfs").await?;
     let volume = json!({"emptyDir": {"medium": "Memory", "sizeLimit": "4Mi"}});
-    let fill =
-        "grep -q ' /v tmpfs' /proc/mounts && dd if=/dev/zero of=/v/x bs=1M count=9; wc -c < /v/x";
+    let fill = "grep -q ' /v tmpfs' /proc/mounts && dd if=/dev/zero of=/v/x bs=1M count=9 2>&1; wc -c < /v/x";
     ns.pod("memory", once(fill, volume)).await?;
     ns.until_finished("memory").await;
     assert!(ns.logs("memory", &[]).await?.ends_with("4194304\n"));
