@@ -197,4 +197,13 @@ mod tests {
         assert!(records.pull(&pull, None, run).await.unwrap().allows(REPOSITORY, &pull.keys));
         assert_eq!(is_open_and_pinned(), (false, false));
     }
+
+    #[tokio::test]
+    async fn a_pulled_image_is_pinned_if_another_user_has_tagged_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let pull = Pull { image: "example.com/app:1".into(), ..Pull::default() };
+        let tags = vec![pull.image.clone(), "example.com/theirs:1".into()];
+        let run = async { Ok(Image { tags, ..Image::default() }) };
+        assert!(ImageRecords::new(dir.path()).pull(&pull, None, run).await.unwrap().pinned);
+    }
 }
