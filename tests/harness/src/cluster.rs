@@ -164,10 +164,11 @@ impl Cluster {
         let host = hosts.iter().find(|host| host["name"] == master);
         let host = host.with_context(|| format!("no host {master}"))?;
         let ip = host["ip"].as_str().context("no address")?;
-        Ok(format!("https://{ip}:{}", host["port"]))
+        let port = u16::try_from(host["port"].as_u64().context("no port")?)?;
+        Ok(format!("https://{}", std::net::SocketAddr::new(ip.parse()?, port)))
     }
 
-    /// Address of this machine on the cluster's bridge; without root, loopback.
+    /// IPv4 address of this machine on the cluster's bridge; without root, loopback.
     pub fn gateway(&self) -> Result<std::net::IpAddr> {
         let note: Value = serde_json::from_slice(&std::fs::read(self.dir().join("cluster.json"))?)?;
         if note["namespaces"] == false {

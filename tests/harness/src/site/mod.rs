@@ -91,6 +91,20 @@ impl Site {
         self.machine(&name, segment, number).await
     }
 
+    /// Gives a machine the address `fd00:77:SEGMENT::NUMBER` and a default route for it.
+    pub async fn add_ipv6(&self, machine: &Machine) -> Result<()> {
+        let (netns, router) = (&machine.netns, self.netns("router"));
+        let [.., segment, number] = machine.ip.octets();
+        let gateway = format!("fd00:77:{segment}::254");
+        let commands = format!(
+            "ip netns exec {router} sh -c 'echo 1 > /proc/sys/net/ipv6/conf/all/forwarding'; \
+             ip -n {router} addr replace {gateway}/64 dev s{segment} nodad; \
+             ip -n {netns} addr add fd00:77:{segment}::{number}/64 dev eth0 nodad; \
+             ip -n {netns} -6 route add default via {gateway}"
+        );
+        host(&commands).await.map(drop)
+    }
+
     /// Starts a machine with the address `10.77.SEGMENT.NUMBER`.
     pub async fn machine(&self, name: &str, segment: u8, number: u8) -> Result<Machine> {
         let (netns, router) = (self.netns(name), self.netns("router"));

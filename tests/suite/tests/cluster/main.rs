@@ -18,6 +18,7 @@ mod failover;
 mod image_pull;
 mod images;
 mod installation;
+mod ip_families;
 mod linearizable;
 mod metrics_addon;
 mod nodes;
