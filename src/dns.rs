@@ -36,12 +36,14 @@ pub(crate) fn until_signal() -> Shutdown {
 /// Runs until SIGINT or SIGTERM.
 pub(crate) async fn run(args: Args) -> Result<()> {
     let kubeconfig = args.kubeconfig;
+    let is_replica = kubeconfig.is_none() && Path::new(SERVICE_ACCOUNT).exists();
+    let run = if is_replica { dns::run_replica } else { dns::run };
     let client = Box::new(move || match &kubeconfig {
         Some(file) => Client::from_kubeconfig(file),
         None => in_cluster(),
     });
     let config = dns::Config { corefile: args.conf, port: args.port, client };
-    dns::run(config, until_signal()).await.context("DNS server stopped")
+    run(config, until_signal()).await.context("DNS server stopped")
 }
 
 /// Client with the Pod's ServiceAccount.

@@ -8,6 +8,7 @@
 
 mod corefile;
 mod error;
+mod fallback;
 mod kubernetes;
 mod listen;
 mod message;
@@ -15,8 +16,12 @@ mod metrics;
 mod names;
 mod plugins;
 mod server;
+mod server_config;
+mod sockets;
+mod upstreams;
 mod web;
 mod zone;
+mod zone_file;
 
 pub use corefile::CorefileError;
 pub use error::Error;
@@ -37,5 +42,11 @@ pub struct Config {
 
 /// Runs the server until the shutdown, plus the `lameduck` duration of the `health` plugin.
 pub fn run(config: Config, shutdown: Shutdown) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(server::run(config, shutdown))
+    Box::pin(server::run(config, false, shutdown))
+}
+
+/// As [`run`], for a replica of the cluster's DNS: it starts even with an invalid Corefile, and
+/// becomes ready with a fallback configuration if no other replica is ready.
+pub fn run_replica(config: Config, shutdown: Shutdown) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(server::run(config, true, shutdown))
 }

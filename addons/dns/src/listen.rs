@@ -1,12 +1,11 @@
 //! Sockets for DNS over UDP and TCP.
 
-use crate::Error;
 use crate::message::{self, InvalidRequest, Request};
 use crate::zone::{self, Zone};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
@@ -28,23 +27,14 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(crate) type Zones = Arc<ArcSwap<Vec<Zone>>>;
 
 /// Serves zones at a port until the shutdown.
-pub(crate) async fn listen(port: u16, zones: Zones, shutdown: Shutdown) -> Result<(), Error> {
-    let socket_address = |address: IpAddr| SocketAddr::new(address, port);
-    // One socket for IPv4 and IPv6, unless the machine has no IPv6.
-    let address = match UdpSocket::bind(socket_address(Ipv6Addr::UNSPECIFIED.into())).await {
-        Ok(_) => socket_address(Ipv6Addr::UNSPECIFIED.into()),
-        Err(_) => socket_address(Ipv4Addr::UNSPECIFIED.into()),
-    };
-    let failed = |source| Error::Listen { address: address.to_string(), source };
-    let udp = Arc::new(UdpSocket::bind(address).await.map_err(failed)?);
-    let tcp = TcpListener::bind(address).await.map_err(failed)?;
+pub(crate) fn serve(udp: UdpSocket, tcp: TcpListener, zones: Zones, shutdown: Shutdown) {
+    let udp = Arc::new(udp);
     let readers = std::thread::available_parallelism().map_or(1, usize::from);
     for _ in 0..readers {
         let (socket, zones, stop) = (udp.clone(), zones.clone(), shutdown.clone());
         stdx::task::spawn("dns-udp", async move { stop.guard(serve_udp(socket, zones)).await });
     }
     stdx::task::spawn("dns-tcp", async move { shutdown.guard(serve_tcp(tcp, zones)).await });
-    Ok(())
 }
 
 async fn serve_udp(socket: Arc<UdpSocket>, zones: Zones) {
@@ -62,24 +52,25 @@ async fn serve_udp(socket: Arc<UdpSocket>, zones: Zones) {
         let mut response = match message::decode(&buffer[..length], canonical(client), false) {
             Ok(request) => resolve(zones.clone(), request),
             Err(InvalidRequest::Ignored) => continue,
-            Err(InvalidRequest::Rejected(response)) => async { response }.boxed(),
+            Err(InvalidRequest::Rejected(response)) => async { Some(response) }.boxed(),
         };
         // Responses from memory are sent immediately. Others are awaited in a separate task, so
         // that they do not block further queries.
         match (&mut response).now_or_never() {
-            Some(bytes) => send(&socket, &bytes, client).await,
+            Some(bytes) => send(&socket, bytes, client).await,
             None => {
                 let socket = socket.clone();
                 stdx::task::spawn("dns-query", async move {
-                    send(&socket, &response.await, client).await
+                    send(&socket, response.await, client).await
                 });
             }
         }
     }
 }
 
-async fn send(socket: &UdpSocket, bytes: &[u8], client: SocketAddr) {
-    if let Err(error) = socket.send_to(bytes, client).await {
+async fn send(socket: &UdpSocket, bytes: Option<Vec<u8>>, client: SocketAddr) {
+    let Some(bytes) = bytes else { return };
+    if let Err(error) = socket.send_to(&bytes, client).await {
         tracing::debug!(%client, %error, "failed to send a DNS response");
     }
 }
@@ -127,16 +118,17 @@ async fn serve_connection(
         let bytes = match message::decode(&query, client, true) {
             Ok(request) => resolve(zones.clone(), request).await,
             Err(InvalidRequest::Ignored) => return Ok(()),
-            Err(InvalidRequest::Rejected(response)) => response,
+            Err(InvalidRequest::Rejected(response)) => Some(response),
         };
+        let Some(bytes) = bytes else { continue };
         let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
         stream.write_all(&[&length.to_be_bytes(), bytes.as_slice()].concat()).await?;
     }
 }
 
 /// Resolves a query and encodes the response.
-fn resolve(zones: Zones, request: Request) -> futures::future::BoxFuture<'static, Vec<u8>> {
-    async move { zone::serve(&zones.load_full(), &request).await }.boxed()
+fn resolve(zones: Zones, request: Request) -> futures::future::BoxFuture<'static, Option<Vec<u8>>> {
+    async move { zone::serve(&zones.load_full(), request).await }.boxed()
 }
 
 /// Converts an IPv4-mapped address, as reported by a socket for IPv4 and IPv6.

@@ -8,6 +8,12 @@ use std::net::SocketAddr;
 /// Maximum size of a UDP response, even if the client accepts larger ones.
 const MAX_UDP_BYTES: u16 = 4096;
 
+/// Names of the response codes, by number.
+pub(crate) const CODES: [&str; 11] = [
+    "NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED", "YXDOMAIN", "YXRRSET",
+    "NXRRSET", "NOTAUTH", "NOTZONE",
+];
+
 /// A query with its client.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
@@ -46,6 +52,11 @@ pub(crate) struct Response {
     pub(crate) is_authoritative: bool,
     /// Whether the response of an upstream resolver was truncated.
     pub(crate) is_truncated: bool,
+    pub(crate) recursion_available: bool,
+    /// Replaces the flag of the request.
+    pub(crate) recursion_desired: Option<bool>,
+    /// Whether the client gets no response at all.
+    pub(crate) is_dropped: bool,
     pub(crate) answers: Vec<Record>,
     pub(crate) authorities: Vec<Record>,
     pub(crate) additionals: Vec<Record>,
@@ -60,11 +71,23 @@ impl Response {
             code,
             is_authoritative: false,
             is_truncated: false,
+            recursion_available: true,
+            recursion_desired: None,
+            is_dropped: false,
             answers: Vec::new(),
             authorities: Vec::new(),
             additionals: Vec::new(),
             plugin,
         }
+    }
+
+    pub(crate) fn authoritative(plugin: &'static str, answers: Vec<Record>) -> Self {
+        Self { answers, is_authoritative: true, ..Self::empty(plugin, ResponseCode::NoError) }
+    }
+
+    /// Records of all sections.
+    pub(crate) fn records_mut(&mut self) -> impl Iterator<Item = &mut Record> {
+        [&mut self.answers, &mut self.authorities, &mut self.additionals].into_iter().flatten()
     }
 
     /// The unresolved target of a CNAME record at the end of the answers.
@@ -82,8 +105,9 @@ impl Response {
         message.metadata.response_code = self.code;
         message.metadata.authoritative = self.is_authoritative;
         message.metadata.truncation = self.is_truncated;
-        message.metadata.recursion_desired = request.recursion_desired;
-        message.metadata.recursion_available = true;
+        message.metadata.recursion_desired =
+            self.recursion_desired.unwrap_or(request.recursion_desired);
+        message.metadata.recursion_available = self.recursion_available;
         message.metadata.checking_disabled = request.checking_disabled;
         message.queries = vec![request.query.clone()];
         message.answers.clone_from(&self.answers);

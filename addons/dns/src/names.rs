@@ -4,11 +4,16 @@ use crate::corefile::{CorefileError, Directive};
 use hickory_proto::rr::Name;
 use ipnet::IpNet;
 
-/// Parses a zone: `example.org`, `.`, or a network such as `10.0.0.0/8` for its reverse zone.
-pub(crate) fn zone(text: &str) -> Result<Name, String> {
-    if let Ok(range) = text.parse::<IpNet>() {
-        return reverse_zone(range);
+/// Parses a zone, or a network such as `10.96.0.0/12` for the reverse zones that cover it.
+pub(crate) fn expand(text: &str) -> Result<Vec<Name>, String> {
+    match text.parse::<IpNet>() {
+        Ok(range) => Ok(reverse_zones(range)),
+        Err(_) => Ok(vec![zone(text)?]),
     }
+}
+
+/// Parses a name such as `example.org` or `.`.
+pub(crate) fn zone(text: &str) -> Result<Name, String> {
     let mut name =
         Name::from_ascii(text).map_err(|error| format!("invalid zone {text:?}: {error}"))?;
     name.set_fqdn(true);
@@ -18,24 +23,44 @@ pub(crate) fn zone(text: &str) -> Result<Name, String> {
 /// Parses the arguments of a directive from `from` on as zones.
 pub(crate) fn zones(directive: &Directive, from: usize) -> Result<Vec<Name>, CorefileError> {
     let args = directive.args.iter().skip(from);
-    args.map(|text| zone(text).map_err(|cause| directive.error(cause))).collect()
+    // CoreDNS ignores the port of a zone that was copied from the head of a block.
+    let all: Result<Vec<_>, _> = args.map(|text| expand(split_port(text).0)).collect();
+    all.map(|all| all.concat()).map_err(|cause| directive.error(cause))
 }
 
-/// Reverse zone of a network.
-fn reverse_zone(range: IpNet) -> Result<Name, String> {
-    let (bits, labels) = match range {
-        IpNet::V4(_) => (8, 4),
-        IpNet::V6(_) => (4, 32),
-    };
-    if !range.prefix_len().is_multiple_of(bits) {
-        return Err(format!("{range}: the prefix must be a multiple of {bits} bits"));
+/// Splits `ZONE[:PORT]`, where the zone may be an IPv6 network.
+pub(crate) fn split_port(text: &str) -> (&str, Option<&str>) {
+    match text.rsplit_once(':') {
+        Some((zone, port)) if !port.contains('/') => (zone, Some(port)),
+        _ => (text, None),
     }
-    let all: Name = range.network().into();
-    let count = usize::from(range.prefix_len() / bits);
+}
+
+fn reverse_zones(range: IpNet) -> Vec<Name> {
+    let bits = if range.addr().is_ipv4() { 8 } else { 4 };
+    let labels = range.prefix_len().div_ceil(bits);
+    let parts = range.trunc().subnets(labels * bits).into_iter().flatten();
     // Plus two labels: in-addr.arpa or ip6.arpa.
-    let mut name = all.trim_to(labels.min(count) + 2);
-    name.set_fqdn(true);
-    Ok(name)
+    parts.map(|part| Name::from(part.network()).trim_to(usize::from(labels) + 2)).collect()
+}
+
+/// The address that a name in `in-addr.arpa` or `ip6.arpa` stands for.
+pub(crate) fn address(name: &Name) -> Option<std::net::IpAddr> {
+    let range = name.parse_arpa_name().ok()?;
+    (range.prefix_len() == range.max_prefix_len()).then(|| range.addr())
+}
+
+/// The most specific zone of a name.
+pub(crate) fn closest<'a>(name: &Name, zones: &'a [Name]) -> Option<&'a Name> {
+    zones.iter().filter(|zone| zone.zone_of(name)).max_by_key(|zone| zone.num_labels())
+}
+
+/// The labels of a name in front of its zone.
+pub(crate) fn relative<'a>(
+    name: &'a Name,
+    zone: &Name,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    name.iter().take(name.iter().len().saturating_sub(zone.iter().len()))
 }
 
 /// Whether a name belongs to one of the zones. An empty list stands for all zones.

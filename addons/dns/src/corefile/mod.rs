@@ -15,11 +15,19 @@
 mod import;
 mod tokens;
 
-use crate::Error;
+use crate::{Error, message};
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use regex::Regex;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 use tokens::Line;
+
+/// Maximum depth of braces.
+const MAX_NESTING: usize = 8;
+/// Keeps sums of times from overflowing.
+const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// A syntax error or invalid setting in a Corefile.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,7 +50,13 @@ pub(crate) struct Block {
     pub(crate) keys: Vec<String>,
     pub(crate) directives: Vec<Directive>,
     /// Line of the first key.
-    pub(crate) line: usize,
+    line: Line,
+}
+
+impl Block {
+    pub(crate) fn error(&self, cause: String) -> CorefileError {
+        self.line.error(cause)
+    }
 }
 
 /// A name with arguments and an optional body of nested directives.
@@ -51,13 +65,13 @@ pub(crate) struct Directive {
     pub(crate) name: String,
     pub(crate) args: Vec<String>,
     pub(crate) body: Vec<Directive>,
-    pub(crate) line: usize,
+    line: Line,
 }
 
 impl Directive {
     /// Creates an error at this directive.
     pub(crate) fn error(&self, cause: impl Into<String>) -> CorefileError {
-        CorefileError::new(self.line, cause)
+        self.line.error(cause.into())
     }
 
     /// The error for an unknown option. `self` is the option.
@@ -100,11 +114,37 @@ impl Directive {
 
     /// Parses a duration such as `5s` or `1m30s`. A number without a unit is in seconds.
     pub(crate) fn duration(&self, text: &str) -> Result<Duration, CorefileError> {
-        if let Ok(seconds) = text.parse() {
-            return Ok(Duration::from_secs(seconds));
-        }
-        stdx::go_duration::parse(text)
-            .map_err(|_| self.error(format!("{}: invalid duration {text:?}", self.name)))
+        let duration = text
+            .parse()
+            .ok()
+            .map(Duration::from_secs)
+            .or_else(|| stdx::go_duration::parse(text).ok());
+        duration
+            .map(|duration| duration.min(MAX_DURATION))
+            .ok_or_else(|| self.invalid("duration", text))
+    }
+
+    /// The error for an invalid argument.
+    pub(crate) fn invalid(&self, what: &str, text: &str) -> CorefileError {
+        self.error(format!("{}: invalid {what} {text:?}", self.name))
+    }
+
+    pub(crate) fn regex(&self, text: &str) -> Result<Regex, CorefileError> {
+        Regex::new(text).map_err(|error| self.error(format!("{}: {error}", self.name)))
+    }
+
+    pub(crate) fn record_type(&self, text: &str) -> Result<RecordType, CorefileError> {
+        text.to_uppercase().parse().map_err(|_| self.invalid("record type", text))
+    }
+
+    /// Parses a response code, by name or number.
+    pub(crate) fn response_code(&self, text: &str) -> Result<ResponseCode, CorefileError> {
+        let named = message::CODES.iter().position(|name| name.eq_ignore_ascii_case(text));
+        let number = named.and_then(|at| u8::try_from(at).ok()).or_else(|| text.parse().ok());
+        number
+            .filter(|number| *number < 16)
+            .map(ResponseCode::from_low)
+            .ok_or_else(|| self.invalid("response code", text))
     }
 }
 
@@ -122,19 +162,17 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Vec<Block>, Corefile
     let mut lines = lines.into_iter();
     let mut blocks = Vec::new();
     while let Some(mut line) = lines.next() {
-        let at = line.number;
         let (opens, closes) = (line.take_opening_brace(), line.is_closing_brace());
         let keys = line.words.iter().flat_map(|word| word.split(',')).map(str::trim);
         let keys: Vec<String> = keys.filter(|key| !key.is_empty()).map(str::to_owned).collect();
         if keys.is_empty() || closes {
-            return Err(CorefileError::new(
-                at,
-                "expected a server block, which starts with its zones, such as `. {`",
-            ));
+            return Err(
+                line.error("expected a server block, which starts with its zones, such as `. {`")
+            );
         }
         // Without braces, the whole file is one block.
-        let directives = directives(&mut lines, opens.then_some(at))?;
-        blocks.push(Block { keys, directives, line: at });
+        let directives = directives(&mut lines, opens.then_some(&line), 0)?;
+        blocks.push(Block { keys, directives, line });
     }
     if blocks.is_empty() {
         return Err(CorefileError::new(1, "missing server block, such as `. { … }`"));
@@ -145,27 +183,30 @@ pub(crate) fn parse(text: &str, directory: &Path) -> Result<Vec<Block>, Corefile
 /// Parses directives up to the closing brace for line `opened`, or up to the end of the file.
 fn directives(
     lines: &mut std::vec::IntoIter<Line>,
-    opened: Option<usize>,
+    opened: Option<&Line>,
+    depth: usize,
 ) -> Result<Vec<Directive>, CorefileError> {
     let mut found = Vec::new();
     while let Some(mut line) = lines.next() {
         if line.is_closing_brace() {
             return match opened {
                 Some(_) => Ok(found),
-                None => Err(CorefileError::new(line.number, "unexpected }")),
+                None => Err(line.error("unexpected }")),
             };
         }
         let opens = line.take_opening_brace();
-        let number = line.number;
-        let mut words = line.words.into_iter();
+        if depth == MAX_NESTING {
+            return Err(line.error(format!("more than {MAX_NESTING} nested braces")));
+        }
+        let mut words = std::mem::take(&mut line.words).into_iter();
         let Some(name) = words.next() else {
-            return Err(CorefileError::new(number, "missing name before {"));
+            return Err(line.error("missing name before {"));
         };
-        let body = if opens { directives(lines, Some(number))? } else { Vec::new() };
-        found.push(Directive { name, args: words.collect(), body, line: number });
+        let body = if opens { directives(lines, Some(&line), depth + 1)? } else { Vec::new() };
+        found.push(Directive { name, args: words.collect(), body, line });
     }
     match opened {
-        Some(line) => Err(CorefileError::new(line, "missing } for this {")),
+        Some(line) => Err(line.error("missing } for this {")),
         None => Ok(found),
     }
 }
@@ -184,7 +225,8 @@ pub(crate) fn endpoint(
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let port = port.parse().map_err(|_| bad())?;
     let host = match host.trim_start_matches('[').trim_end_matches(']') {
-        "" => None,
+        // In Go, both unspecified addresses stand for both families.
+        "" | "0.0.0.0" | "::" => None,
         "localhost" => Some(IpAddr::from([127, 0, 0, 1])),
         host => Some(host.parse().map_err(|_| bad())?),
     };

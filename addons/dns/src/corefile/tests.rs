@@ -43,7 +43,7 @@ fn the_corefile_of_kubeadm_is_valid() {
     assert_eq!(settings.lameduck, Duration::from_secs(5));
     assert_eq!(settings.health, Some((None, 8080)));
     assert_eq!(settings.prometheus, Some((None, 9153)));
-    assert!(settings.errors && settings.detect_loops && settings.loadbalance);
+    assert!(settings.errors.is_some() && settings.detect_loops && settings.loadbalance);
     assert!(
         settings.kubernetes.is_some() && settings.cache.is_some() && settings.forward.len() == 1
     );
@@ -71,7 +71,7 @@ fn a_corefile_without_braces_is_one_block() {
 #[test]
 fn an_incomplete_variable_is_not_replaced() {
     for word in ["{%}", "{$", "{%a"] {
-        let error = settings(&format!(". {{\n {word}\n}}")).expect_err(word);
+        let error = settings(&format!(". {{\n {word}\n}}")).err().expect(word);
         assert_eq!(error.line, 2, "{error}");
     }
 }
@@ -82,23 +82,28 @@ fn errors_contain_line_and_cause() {
         ("", 1, "missing server block"),
         (". {\n errors\n", 1, "missing }"),
         (". {\n errors\n}\n}\n", 4, "zones"),
-        (". {\n errors\n speling\n}", 3, "unknown plugin \"speling\"; supported are cache, errors"),
-        (". {\n errors\n\n errors\n}", 2, "more than once"),
+        (". {\n errors\n speling\n}", 3, "unknown plugin \"speling\"; supported are acl, any"),
+        (". {\n errors\n\n errors\n}", 4, "more than once"),
         (". {\n kubernetes cluster.local {\n  pods maybe\n }\n}", 3, "not \"maybe\""),
         (". {\n kubernetes {\n  ttl 4000\n }\n}", 3, "0-3600"),
-        (". {\n cache 30 {\n  prefetch 1\n }\n}", 3, "unknown option \"prefetch\""),
+        (". {\n cache 30 {\n  fetch 1\n }\n}", 3, "unknown option \"fetch\""),
         (". {\n forward .\n}", 2, "requires a server"),
         (". {\n forward . nowhere\n}", 2, "neither an address nor a readable file"),
-        (". {\n forward . tls://192.0.2.1\n}", 2, "only plain DNS"),
+        (". {\n forward . quic://192.0.2.1\n}", 2, "dns:// and tls://"),
         (". {\n health 8080\n}", 2, "invalid address"),
         (". {\n reload 1s\n}", 2, "at least"),
         (". {\n import gone\n}", 2, "no snippet or file"),
         (". {\n log \"a\n}", 2, "missing closing quotation mark"),
-        (". {\n rewrite type A AAAA\n}", 2, "supports only names"),
+        (". {\n rewrite type A AAA\n}", 2, "invalid record type"),
+        (". {\n rewrite name sufix a b\n}", 2, "unexpected"),
+        (". {\n rewrite ttl a 9-1\n}", 2, "invalid range"),
+        (". {\n acl {\n allow net\n }\n}", 3, "net SOURCES"),
+        (". {\n template IN A {\n answer \"{{ .Nam }}\"\n }\n}", 3, "unsupported expression"),
+        (". {\n template IN A {\n answer \"{{ if .Name }}\"\n }\n}", 3, "missing {{ end }}"),
         (". {\n ready {\n  x\n }\n}", 3, "no options"),
     ];
     for (text, line, cause) in cases {
-        let error = settings(text).expect_err(text);
+        let error = settings(text).err().expect(text);
         assert_eq!(error.line, line, "{text:?}: {error}");
         assert!(error.cause.contains(cause), "{text:?}: {error}");
     }

@@ -6,10 +6,16 @@ use super::CorefileError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) number: usize,
+    /// File and line of an imported line, as a prefix of errors; else empty.
+    pub(super) origin: String,
     pub(super) words: Vec<String>,
 }
 
 impl Line {
+    pub(super) fn error(&self, cause: impl std::fmt::Display) -> CorefileError {
+        CorefileError::new(self.number, format!("{}{cause}", self.origin))
+    }
+
     /// Removes an opening brace at the end of the line. Returns whether there was one.
     pub(super) fn take_opening_brace(&mut self) -> bool {
         let opens = self.words.last().is_some_and(|word| word == "{");
@@ -31,6 +37,7 @@ pub(super) fn lines(text: &str) -> Result<Vec<Line>, CorefileError> {
     let mut number = 1;
     // A brace ends the line, so that `health { lameduck 5s }` results in three lines.
     let mut is_ended = true;
+    let mut last_end = 0;
     let mut chars = text.chars().peekable();
     while let Some(&next) = chars.peek() {
         match next {
@@ -44,11 +51,20 @@ pub(super) fn lines(text: &str) -> Result<Vec<Line>, CorefileError> {
                 let at = number;
                 let word = with_variables(&word(&mut chars, &mut number)?);
                 let (opens, closes) = (word == "{", word == "}");
-                match lines.last_mut().filter(|line| line.number == at && !is_ended && !closes) {
+                // As in CoreDNS, a list of zones continues after a comma, and its brace may follow below.
+                let continues = |line: &&mut Line| {
+                    opens || line.words.last().is_some_and(|last| last.ends_with(','))
+                };
+                match lines
+                    .last_mut()
+                    .filter(|line| (continues(line) || at == last_end) && !is_ended && !closes)
+                {
                     Some(line) => line.words.push(word),
-                    None => lines.push(Line { number: at, words: vec![word] }),
+                    None => {
+                        lines.push(Line { number: at, origin: String::new(), words: vec![word] })
+                    }
                 }
-                is_ended = opens || closes;
+                (is_ended, last_end) = (opens || closes, number);
             }
         }
     }
@@ -61,7 +77,7 @@ type Chars<'a> = std::iter::Peekable<std::str::Chars<'a>>;
 fn word(chars: &mut Chars<'_>, number: &mut usize) -> Result<String, CorefileError> {
     let mut word = String::new();
     if chars.next_if_eq(&'"').is_none() {
-        while let Some(char) = chars.next_if(|char| !char.is_whitespace()) {
+        while let Some(char) = chars.next_if(|char| !char.is_whitespace() && *char != '#') {
             word.push(char);
         }
         return Ok(word);

@@ -22,14 +22,24 @@ pub(crate) enum Pods {
 }
 
 /// Options of the `kubernetes` plugin that affect the resolution.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
+    /// Whether a Service without ready endpoints has no name.
+    pub(crate) ignores_empty_services: bool,
+    /// Whether endpoints and headless Services have no names.
+    pub(crate) ignores_endpoints: bool,
     pub(crate) ttl: u32,
     pub(crate) pods: Pods,
     /// Whether endpoints without a host name use the name of their pod.
     pub(crate) endpoint_pod_names: bool,
     /// Served namespaces; empty serves all.
     pub(crate) namespaces: Vec<String>,
+}
+
+impl Options {
+    pub(crate) fn serves(&self, namespace: &str) -> bool {
+        self.namespaces.is_empty() || self.namespaces.iter().any(|one| one == namespace)
+    }
 }
 
 /// Result of a lookup.
@@ -83,11 +93,7 @@ impl Lookup<'_> {
 
     /// Resolves an address in `in-addr.arpa` or `ip6.arpa`.
     pub(crate) fn reverse(&self) -> LookupResult {
-        let Ok(range) = self.name.parse_arpa_name() else { return LookupResult::NxDomain };
-        if range.prefix_len() != range.max_prefix_len() {
-            return LookupResult::NxDomain;
-        }
-        let address = range.addr();
+        let Some(address) = crate::names::address(self.name) else { return LookupResult::NxDomain };
         let mut names: Vec<Name> = Vec::new();
         for (namespace, name) in self.records.owners(address) {
             let known = self.records.service(namespace, name).filter(|_| self.is_served(namespace));
@@ -97,7 +103,7 @@ impl Lookup<'_> {
                     names = self.name_below(&["svc", namespace, name]).into_iter().collect();
                     break;
                 }
-                Kind::Headless => {
+                Kind::Headless if !self.options.ignores_endpoints => {
                     let endpoints = service.endpoints().into_iter().map(|(endpoint, _)| endpoint);
                     let hosts = endpoints
                         .filter(|endpoint| endpoint.address == address)
@@ -164,9 +170,7 @@ impl Lookup<'_> {
     }
 
     fn is_served(&self, namespace: &str) -> bool {
-        let served = &self.options.namespaces;
-        (served.is_empty() || served.iter().any(|one| one == namespace))
-            && self.records.has_namespace(namespace)
+        self.options.serves(namespace) && self.records.has_namespace(namespace)
     }
 
     /// Resolves a Service, or with further labels one of its ports or endpoints.
@@ -182,6 +186,13 @@ impl Lookup<'_> {
                 }
                 _ => LookupResult::NxDomain,
             };
+        }
+        let is_endpoint =
+            spec.kind == Kind::Headless || matches!(rest, [host] if !host.starts_with('_'));
+        if self.options.ignores_endpoints && is_endpoint
+            || self.options.ignores_empty_services && !service.has_endpoints()
+        {
+            return LookupResult::NxDomain;
         }
         let labels = ["svc", namespace, name];
         match rest {
@@ -278,6 +289,7 @@ impl Lookup<'_> {
         }
         let weight = u16::try_from(TOTAL_WEIGHT / targets.len()).unwrap_or_default().max(1);
         let (mut answers, mut additionals) = (Vec::new(), Vec::new());
+        let mut seen = std::collections::HashSet::new();
         for target in targets {
             for address in target.addresses {
                 let record =
@@ -286,7 +298,15 @@ impl Lookup<'_> {
                     additionals.push(record);
                 }
             }
-            answers.push(self.record(RData::SRV(SRV::new(0, weight, target.port, target.name))));
+            // With two families, a Pod is an endpoint twice.
+            if seen.insert((target.port, target.name.clone())) {
+                answers.push(self.record(RData::SRV(SRV::new(
+                    0,
+                    weight,
+                    target.port,
+                    target.name,
+                ))));
+            }
         }
         LookupResult::Records(answers, additionals)
     }
@@ -355,7 +375,8 @@ impl Lookup<'_> {
 
     /// Appends labels to the cluster's domain, starting with the outermost one.
     fn name_below(&self, labels: &[&str]) -> Option<Name> {
-        let longer = |name: Name, label: &&str| name.prepend_label(*label);
+        // As bytes: the rules for international names reject labels such as `fd--1`.
+        let longer = |name: Name, label: &&str| name.prepend_label(label.as_bytes());
         labels.iter().try_fold(self.zone.clone(), longer).ok()
     }
 }

@@ -5,4 +5,4 @@ pub(crate) mod records;
 pub(crate) mod watch;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -33,6 +33,8 @@ pub(crate) struct Service {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Spec {
     pub(crate) kind: Kind,
+    /// External IPs, and addresses or host names of the load balancer.
+    pub(crate) external: Vec<String>,
     pub(crate) ports: Vec<Port>,
 }
 
@@ -76,7 +78,11 @@ impl Endpoint {
     pub(crate) fn host(&self, endpoint_pod_names: bool) -> String {
         let pod = self.pod.as_ref().filter(|_| endpoint_pod_names);
         let name = self.hostname.as_ref().or(pod);
-        name.cloned().unwrap_or_else(|| self.address.to_string().replace(['.', ':'], "-"))
+        name.cloned().unwrap_or_else(|| {
+            let label = self.address.to_string().replace(['.', ':'], "-");
+            // A host name must not end with a dash, as that of `fd00:1::` would.
+            if label.ends_with('-') { label + "0" } else { label }
+        })
     }
 }
 
@@ -107,6 +113,16 @@ impl Records {
     /// Whether a pod in this namespace has the address.
     pub(crate) fn has_pod(&self, namespace: &str, address: IpAddr) -> bool {
         self.pods.get(&address).is_some_and(|all| all.iter().any(|(one, _)| one == namespace))
+    }
+
+    /// Namespace and name of the pod with an address, unless several pods share it.
+    pub(crate) fn pod(&self, address: IpAddr) -> Option<&(String, String)> {
+        self.pods.get(&address).filter(|all| all.len() == 1)?.first()
+    }
+
+    /// Whether the cluster's DNS Service has a ready endpoint.
+    pub(crate) fn has_ready_dns_server(&self) -> bool {
+        self.service("kube-system", "kube-dns").is_some_and(|(_, service)| service.has_endpoints())
     }
 
     /// Adds or removes an address of a pod.
@@ -175,6 +191,10 @@ impl Records {
 }
 
 impl Service {
+    pub(crate) fn has_endpoints(&self) -> bool {
+        self.slices.values().any(|slice| !slice.endpoints.is_empty())
+    }
+
     /// Ready endpoints with their ports, sorted and without duplicates.
     pub(crate) fn endpoints(&self) -> Vec<(&Endpoint, &[Port])> {
         let slices = self.slices.values();
@@ -197,11 +217,16 @@ impl Service {
         if let Some(Spec { kind: Kind::Cluster(ips), .. }) = &self.spec {
             all.extend(ips);
         }
+        all.extend(self.spec.iter().flat_map(Spec::external_ips));
         all
     }
 }
 
 impl Spec {
+    pub(crate) fn external_ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.external.iter().filter_map(|text| text.parse().ok())
+    }
+
     fn of(service: &ApiService) -> Self {
         let spec = service.spec.clone().unwrap_or_default();
         let ips = spec.cluster_ips.filter(|ips| !ips.is_empty());
@@ -217,7 +242,20 @@ impl Spec {
             protocol: port.protocol.as_deref().unwrap_or("TCP").to_lowercase(),
             number: u16::try_from(port.port).unwrap_or_default(),
         });
-        Self { kind, ports: ports.collect() }
+        let balancer = service
+            .status
+            .as_ref()
+            .and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
+        let mut external = spec.external_ips.unwrap_or_default();
+        external.extend(
+            balancer
+                .into_iter()
+                .flatten()
+                .filter_map(|one| one.ip.clone().or_else(|| one.hostname.clone())),
+        );
+        external.sort();
+        external.dedup();
+        Self { kind, external, ports: ports.collect() }
     }
 }
 

@@ -19,7 +19,7 @@ fn slice(service: &str, name: &str, ports: Value, endpoints: Value) -> EndpointS
     serde_json::from_value(value).expect("an EndpointSlice")
 }
 
-fn records() -> Records {
+pub(crate) fn records() -> Records {
     let mut records = Records::default();
     records.set_namespace("shop", true);
     let http =
@@ -45,16 +45,20 @@ fn records() -> Records {
     records.set_slice(&slice("db", "db-a", db, endpoints), true);
     let pod = json!([{"addresses": ["10.244.1.9"]}]);
     records.set_slice(&slice("web", "web-a", json!([{"name": "http", "port": 8080}]), pod), true);
+    records.set_pod(("shop", "client"), [127, 0, 0, 1].into(), true);
+    let mut balanced = service(
+        "lb",
+        json!({"clusterIP": "10.96.0.9", "externalIPs": ["2001:db8::9"], "ports": http}),
+    );
+    balanced.status =
+        serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.9"}]}}))
+            .unwrap();
+    records.set_service(&balanced, true);
     records
 }
 
 fn resolve(records: &Records, name: &str, kind: RecordType) -> String {
-    let options = Options {
-        ttl: 30,
-        pods: Pods::Insecure,
-        endpoint_pod_names: false,
-        namespaces: Vec::new(),
-    };
+    let options = Options { ttl: 30, pods: Pods::Insecure, ..Options::default() };
     let zone = Name::from_ascii("cluster.local.").expect("a name");
     let name = Name::from_ascii(name).expect("a name");
     let lookup = Lookup { records, options: &options, zone: &zone, name: &name, kind };
@@ -145,4 +149,24 @@ fn deleted_objects_are_no_longer_resolved() {
     assert_eq!(resolve(&records, "7.0.96.10.in-addr.arpa.", RecordType::PTR), "NXDOMAIN");
     records.set_namespace("shop", false);
     assert_eq!(resolve(&records, "db.shop.svc.cluster.local.", RecordType::A), "NXDOMAIN");
+}
+
+#[test]
+fn endpoints_have_names_in_both_families() {
+    let mut records = records();
+    let endpoints =
+        json!([{"addresses": ["fd00:1::2"], "hostname": "db-0"}, {"addresses": ["fd00:2::"]}]);
+    records.set_slice(&slice("db", "db-6", json!([{"name": "pg", "port": 5432}]), endpoints), true);
+    for (address, host) in
+        [("fd00::8", "dual"), ("fd00:1::2", "db-0.db"), ("fd00:2::", "fd00-2--0.db")]
+    {
+        let name = format!("{host}.shop.svc.cluster.local.");
+        assert_eq!(resolve(&records, &name, RecordType::AAAA), address);
+        let reverse = Name::from(address.parse::<std::net::IpAddr>().unwrap());
+        assert_eq!(resolve(&records, &reverse.to_ascii(), RecordType::PTR), name);
+    }
+    assert_eq!(resolve(&records, "fd00-2--0.db.shop.svc.cluster.local.", RecordType::A), "NODATA");
+    let srv = resolve(&records, "_pg._tcp.db.shop.svc.cluster.local.", RecordType::SRV);
+    assert_eq!(srv.matches("5432 db-0.").count(), 1, "{srv}");
+    assert!(srv.contains("fd00:1::2") && srv.contains("10.244.1.2"), "{srv}");
 }

@@ -4,7 +4,7 @@ use super::records::Records;
 use client::{Change, Informer, Informers, Kind, Partial, Resource};
 use k8s_openapi::api::core::v1::{Namespace, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// uses the `kubernetes` plugin.
 pub(crate) struct Watch {
     pub(crate) records: Arc<RwLock<Records>>,
-    informers: Informers,
+    /// Taken by [`Self::watch_pods`].
+    informers: Mutex<Option<Informers>>,
     has_synced: Arc<AtomicBool>,
-    watches_pods: AtomicBool,
 }
 
 impl Watch {
@@ -35,7 +35,13 @@ impl Watch {
             tracing::info!(services = services.len(), "received all DNS records of the cluster");
             done.store(true, Ordering::Release);
         });
-        Self { records, informers, has_synced, watches_pods: AtomicBool::new(false) }
+        Self { records, informers: Mutex::new(Some(informers)), has_synced }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn fixed(records: Records) -> Arc<Self> {
+        let records = Arc::new(RwLock::new(records));
+        Arc::new(Self { records, informers: Mutex::default(), has_synced: Arc::new(true.into()) })
     }
 
     /// Whether the records have been complete once.
@@ -45,10 +51,8 @@ impl Watch {
 
     /// Starts the informer for pods. Only used with `pods verified`, because it takes much memory.
     pub(crate) fn watch_pods(&self) {
-        if self.watches_pods.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        apply_changes(&self.informers.of::<Pod>(), &self.records, |records, pod: &Pod, exists| {
+        let Some(informers) = self.informers.lock().take() else { return };
+        apply_changes(&informers.of::<Pod>(), &self.records, |records, pod: &Pod, exists| {
             let status = pod.status.as_ref();
             let has_ended = status
                 .and_then(|status| status.phase.as_deref())

@@ -1,6 +1,9 @@
 //! `forward ZONE SERVERS... { … }`: forwards queries to upstream resolvers. A server may be a file
 //! in the format of `/etc/resolv.conf`.
 
+mod servers;
+mod transport;
+
 use super::Settings as Block;
 use super::loops::PendingQueries;
 use crate::corefile::{CorefileError, Directive};
@@ -11,30 +14,27 @@ use hickory_proto::rr::{Name, RecordType};
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stdx::FailureLog;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use transport::{MAX_IDLE_CONNECTIONS, Reuse, Transport};
 
-const OPTIONS: &str =
-    "except, force_tcp, health_check, max_concurrent, max_fails, policy, prefer_udp";
+const OPTIONS: &str = "except, expire, failfast_all_unhealthy_upstreams, failover, force_tcp, \
+    health_check, max_concurrent, max_connect_attempts, max_fails, max_idle_conns, next, \
+    next_on_nodata, policy, prefer_udp, read_timeout, tls, tls_servername";
 const NAME: &str = "forward";
-/// Maximum number of servers of one directive.
-const MAX_SERVERS: usize = 15;
-/// Timeout of one server's response.
+/// Default timeout of one server's response.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a query, for all servers together.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keeps `health_check 0s` from spinning on a closed port.
 const MIN_HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum size of a response over UDP.
-const MAX_UDP_BYTES: usize = 4096;
+/// Keeps `max_connect_attempts` from spinning on a closed port.
+const MAX_ATTEMPTS: usize = 100;
 
 /// Order in which servers are used.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,11 +55,22 @@ enum Protocol {
     Udp,
 }
 
-#[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    zone: Name,
+    zones: Vec<Name>,
     except: Vec<Name>,
-    servers: Vec<SocketAddr>,
+    servers: Vec<Transport>,
+    reuse: Reuse,
+    timeout: Duration,
+    max_attempts: Option<usize>,
+    /// Whether queries fail at once while all servers are down.
+    fails_fast: bool,
+    /// Codes after which the next server is queried.
+    failover: Vec<ResponseCode>,
+    /// Codes after which the next directive is used.
+    next: Vec<ResponseCode>,
+    next_on_nodata: bool,
+    health_check_name: Name,
+    health_check_recurses: bool,
     max_concurrent: usize,
     max_fails: u32,
     health_check_interval: Duration,
@@ -68,19 +79,20 @@ pub(crate) struct Settings {
 }
 
 pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), CorefileError> {
-    let zone = names::zone(directive.arg(0, "a zone")?).map_err(|cause| directive.error(cause))?;
-    directive.arg(1, "a server or a file such as /etc/resolv.conf")?;
-    let mut servers = Vec::new();
-    for text in &directive.args[1..] {
-        servers.extend(self::servers(directive, text)?);
-    }
-    if servers.len() > MAX_SERVERS {
-        return Err(directive.error(format!("forward: more than {MAX_SERVERS} servers")));
-    }
+    let zone = names::split_port(directive.arg(0, "a zone")?).0;
     let mut settings = Settings {
-        zone,
+        zones: names::expand(zone).map_err(|cause| directive.error(cause))?,
         except: Vec::new(),
-        servers,
+        servers: Vec::new(),
+        reuse: Reuse { idle_timeout: Duration::from_secs(10), max_idle: MAX_IDLE_CONNECTIONS },
+        timeout: SERVER_TIMEOUT,
+        max_attempts: None,
+        fails_fast: false,
+        failover: Vec::new(),
+        next: Vec::new(),
+        next_on_nodata: false,
+        health_check_name: Name::root(),
+        health_check_recurses: true,
         max_concurrent: Semaphore::MAX_PERMITS,
         max_fails: 2,
         health_check_interval: Duration::from_millis(500),
@@ -90,24 +102,47 @@ pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), Coref
     for option in &directive.body {
         settings.read(option)?;
     }
+    settings.servers = servers::read(directive, &block.directory, settings.reuse)?;
     block.forward.push(settings);
     Ok(())
 }
 
 impl Settings {
     fn read(&mut self, option: &Directive) -> Result<(), CorefileError> {
+        let duration = || option.duration(option.arg(0, "a duration")?);
+        // 0 stands for no limit.
+        let limit = |max: usize| {
+            let count: usize = option.number(option.arg(0, "a number")?)?;
+            Ok::<_, CorefileError>(if count == 0 { max } else { count.min(max) })
+        };
+        let codes = || -> Result<Vec<_>, CorefileError> {
+            option.arg(0, "a response code")?;
+            option.args.iter().map(|code| option.response_code(code)).collect()
+        };
         match option.name.as_str() {
             "except" => self.except.extend(names::zones(option, 0)?),
             "force_tcp" => self.protocol = Protocol::Tcp,
             "prefer_udp" if self.protocol != Protocol::Tcp => self.protocol = Protocol::Udp,
             "prefer_udp" => {}
+            // Read with the servers.
+            "tls" | "tls_servername" => {}
+            "expire" => self.reuse.idle_timeout = duration()?,
+            "max_idle_conns" => self.reuse.max_idle = limit(MAX_IDLE_CONNECTIONS)?,
+            "read_timeout" => self.timeout = duration()?,
+            "failfast_all_unhealthy_upstreams" => self.fails_fast = true,
+            "failover" => self.failover.extend(codes()?),
+            "next" => self.next.extend(codes()?),
+            "next_on_nodata" => self.next_on_nodata = true,
             "health_check" => {
-                self.health_check_interval = option.duration(option.arg(0, "a duration")?)?
+                self.health_check_interval = duration()?;
+                self.health_check_recurses = !option.args.iter().any(|word| word == "no_rec");
+                if let Some(at) = option.args.iter().position(|word| word == "domain") {
+                    self.health_check_name = names::zone(option.arg(at + 1, "a domain")?)
+                        .map_err(|cause| option.error(cause))?;
+                }
             }
-            "max_concurrent" => {
-                let count = option.number::<usize>(option.arg(0, "a number")?)?;
-                self.max_concurrent = if count == 0 { Semaphore::MAX_PERMITS } else { count };
-            }
+            "max_concurrent" => self.max_concurrent = limit(Semaphore::MAX_PERMITS)?,
+            "max_connect_attempts" => self.max_attempts = Some(limit(MAX_ATTEMPTS)?),
             "max_fails" => self.max_fails = option.number(option.arg(0, "a number")?)?,
             "policy" => {
                 self.policy = match option.arg(0, "random, round_robin or sequential")? {
@@ -128,40 +163,9 @@ impl Settings {
     }
 }
 
-/// Parses a server argument: an address or a file.
-fn servers(directive: &Directive, text: &str) -> Result<Vec<SocketAddr>, CorefileError> {
-    let plain = text.strip_prefix("dns://").unwrap_or(text);
-    if plain.contains("://") {
-        return Err(directive.error(format!("forward: {text}: only plain DNS is supported")));
-    }
-    if let Ok(address) = plain.parse::<SocketAddr>() {
-        return Ok(vec![address]);
-    }
-    if let Ok(address) = plain.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(address, 53)]);
-    }
-    let file = std::fs::read_to_string(plain);
-    let file = file.map_err(|error| {
-        directive
-            .error(format!("forward: {text:?} is neither an address nor a readable file: {error}"))
-    })?;
-    let listed = file.lines().filter_map(|line| line.trim().strip_prefix("nameserver"));
-    let listed = listed.filter_map(|rest| rest.split('%').next()?.trim().parse::<IpAddr>().ok());
-    // A loopback address is a resolver on the node, but in a pod it refers to the pod itself.
-    let (loopback, found): (Vec<IpAddr>, Vec<IpAddr>) = listed.partition(IpAddr::is_loopback);
-    if found.is_empty() {
-        tracing::warn!(
-            file = plain,
-            ?loopback,
-            "no usable upstream resolver; only local names can be resolved"
-        );
-    }
-    Ok(found.into_iter().map(|address| SocketAddr::new(address, 53)).collect())
-}
-
 /// An upstream resolver.
 struct Server {
-    address: SocketAddr,
+    transport: Transport,
     health: Mutex<Health>,
 }
 
@@ -181,16 +185,16 @@ impl Health {
 }
 
 /// Queries a failed server until it responds, so that no client has to wait for it, or until the
-/// Corefile is replaced. As in CoreDNS, any response to `. NS` counts.
-async fn check_health(server: Weak<Server>, interval: Duration, is_tcp: bool) {
+/// Corefile is replaced. As in CoreDNS, any response counts.
+async fn check_health(
+    server: Weak<Server>,
+    mut message: Message,
+    interval: Duration,
+    is_tcp: bool,
+) {
     while let Some(server) = server.upgrade() {
-        let mut message = Message::query();
-        message.metadata.recursion_desired = true;
-        message.add_query(Query::query(Name::root(), RecordType::NS));
-        let result =
-            tokio::time::timeout(HEALTH_CHECK_TIMEOUT, exchange(server.address, &message, is_tcp))
-                .await;
-        let result = result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        message.metadata.id = rand::random();
+        let result = server.transport.exchange(&message, is_tcp, HEALTH_CHECK_TIMEOUT).await;
         {
             let mut health = server.health.lock();
             // A client's query may have succeeded meanwhile.
@@ -214,16 +218,16 @@ pub(crate) struct Forward {
 }
 
 impl Forward {
-    pub(crate) fn new(settings: Settings) -> Self {
-        let server = |&address: &SocketAddr| {
-            let log = FailureLog::new(format!("upstream resolver {address}"));
+    pub(crate) fn new(mut settings: Settings) -> Self {
+        let server = |transport: Transport| {
+            let log = FailureLog::new(format!("upstream resolver {}", transport.address));
             Arc::new(Server {
-                address,
+                transport,
                 health: Mutex::new(Health { fails: 0, is_checked: false, log }),
             })
         };
         Self {
-            servers: settings.servers.iter().map(server).collect(),
+            servers: settings.servers.drain(..).map(server).collect(),
             next: AtomicUsize::new(0),
             permits: Semaphore::new(settings.max_concurrent),
             settings,
@@ -233,7 +237,14 @@ impl Forward {
     /// Whether the directive applies to a name.
     pub(crate) fn is_for(&self, name: &Name) -> bool {
         let except = &self.settings.except;
-        self.settings.zone.zone_of(name) && (except.is_empty() || !names::is_in(name, except))
+        names::is_in(name, &self.settings.zones)
+            && (except.is_empty() || !names::is_in(name, except))
+    }
+
+    /// Whether the query goes to the next directive after this response.
+    pub(crate) fn passes_on(&self, response: &Response) -> bool {
+        let is_nodata = response.code == ResponseCode::NoError && response.answers.is_empty();
+        self.settings.next.contains(&response.code) || self.settings.next_on_nodata && is_nodata
     }
 
     /// Forwards a query to one server after the other until one responds. The error lists the
@@ -249,13 +260,15 @@ impl Forward {
             metrics::forward_rejected();
             return Ok(Response::empty(NAME, ResponseCode::Refused));
         };
-        let end = Instant::now() + QUERY_TIMEOUT;
+        let end = Instant::now() + QUERY_TIMEOUT.max(self.settings.timeout);
+        let mut unwanted = None;
         let mut failures = Vec::new();
         let servers = self.servers_by_policy();
         // A single server gets a second attempt, because packets may be lost.
-        for server in servers.iter().cycle().take(servers.len().max(2)) {
-            let left = end.saturating_duration_since(Instant::now()).min(SERVER_TIMEOUT);
-            if left.is_zero() {
+        let attempts = self.settings.max_attempts.unwrap_or(servers.len().max(2));
+        for (attempt, server) in servers.iter().cycle().take(attempts).enumerate() {
+            let left = end.saturating_duration_since(Instant::now()).min(self.settings.timeout);
+            if left.is_zero() || unwanted.is_some() && attempt >= servers.len() {
                 break;
             }
             let is_tcp = match self.settings.protocol {
@@ -265,24 +278,30 @@ impl Forward {
             };
             let message = query(name, kind, request);
             let started = Instant::now();
-            let result = {
-                let _pending = pending.add(message.id, name);
-                tokio::time::timeout(left, exchange(server.address, &message, is_tcp)).await
-            };
-            let result = result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+            let (_pending, transport) = (pending.add(message.id, name), &server.transport);
+            let mut result = transport.exchange(&message, is_tcp, left).await;
+            if self.settings.protocol == Protocol::Udp
+                && result.as_ref().is_ok_and(|response| response.truncation)
+            {
+                result = transport.exchange(&message, true, left).await.or(result);
+            }
             self.record(server, &result);
-            match result {
+            match result.map(read_response) {
                 Ok(response) => {
-                    metrics::forwarded(server.address, response.response_code, started.elapsed());
-                    return Ok(read_response(response));
+                    metrics::forwarded(transport.address, response.code, started.elapsed());
+                    if !self.settings.failover.contains(&response.code) {
+                        return Ok(response);
+                    }
+                    unwanted = Some(response);
                 }
-                Err(error) => {
-                    failures.push(format!("{}: {error}", server.address));
-                }
+                Err(error) => failures.push(format!("{}: {error}", transport.address)),
             }
         }
+        if let Some(response) = unwanted {
+            return Ok(response);
+        }
         if failures.is_empty() {
-            return Err("no upstream resolver".into());
+            return Err("no healthy upstream resolver".into());
         }
         Err(failures.join("; "))
     }
@@ -293,8 +312,13 @@ impl Forward {
         let mut health = server.health.lock();
         health.record(result);
         if result.is_err() && max_fails > 0 && !std::mem::replace(&mut health.is_checked, true) {
+            let mut message = Message::query();
+            message.metadata.recursion_desired = self.settings.health_check_recurses;
+            message
+                .add_query(Query::query(self.settings.health_check_name.clone(), RecordType::NS));
             let checking = check_health(
                 Arc::downgrade(server),
+                message,
                 health_check_interval,
                 protocol == Protocol::Tcp,
             );
@@ -307,7 +331,7 @@ impl Forward {
         let max = self.settings.max_fails;
         let is_up = |server: &&Arc<Server>| max == 0 || server.health.lock().fails < max;
         let mut all: Vec<&Arc<Server>> = self.servers.iter().filter(is_up).collect();
-        if all.is_empty() {
+        if all.is_empty() && !self.settings.fails_fast {
             all = self.servers.iter().collect();
         }
         match self.settings.policy {
@@ -339,51 +363,14 @@ fn query(name: &Name, kind: RecordType, request: &Request) -> Message {
     message
 }
 
-/// Sends a query and waits for the response.
-async fn exchange(server: SocketAddr, query: &Message, is_tcp: bool) -> io::Result<Message> {
-    let bytes = query.to_vec().map_err(io::Error::other)?;
-    let is_response = |response: &Message| {
-        // Some resolvers refuse a query without repeating it.
-        let is_refusal =
-            response.queries.is_empty() && response.response_code == ResponseCode::Refused;
-        response.id == query.id && (response.queries == query.queries || is_refusal)
-    };
-    if is_tcp {
-        let mut stream = TcpStream::connect(server).await?;
-        let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
-        stream.write_all(&[&length.to_be_bytes(), bytes.as_slice()].concat()).await?;
-        let mut response = vec![0; usize::from(stream.read_u16().await?)];
-        stream.read_exact(&mut response).await?;
-        let response = Message::from_vec(&response).map_err(io::Error::other)?;
-        if !is_response(&response) {
-            return Err(io::Error::other("response does not match the query"));
-        }
-        return Ok(response);
-    }
-    let any: IpAddr = if server.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(server).await?;
-    socket.send(&bytes).await?;
-    let mut buffer = vec![0; MAX_UDP_BYTES];
-    loop {
-        let length = socket.recv(&mut buffer).await?;
-        // Other packets may be forged.
-        if let Ok(response) = Message::from_vec(&buffer[..length])
-            && is_response(&response)
-        {
-            return Ok(response);
-        }
-    }
-}
-
 fn read_response(message: Message) -> Response {
+    let empty = Response::empty(NAME, message.response_code);
     Response {
-        code: message.response_code,
         is_authoritative: message.authoritative,
         is_truncated: message.truncation,
         answers: message.answers,
         authorities: message.authorities,
         additionals: message.additionals,
-        plugin: NAME,
+        ..empty
     }
 }

@@ -94,19 +94,18 @@ impl Hosts {
     /// Resolves a query. `None` passes it to the next plugin.
     pub(crate) fn resolve(&self, query: &Query) -> Option<Response> {
         let name = &query.name;
-        if !names::is_in(name, &self.settings.zones) {
+        let address = names::address(name);
+        let is_in_zones = names::is_in(name, &self.settings.zones);
+        // As in CoreDNS, addresses are looked up whatever the zones are.
+        if !is_in_zones && address.is_none() {
             return None;
         }
         let table = self.table();
         let record = |data| Record::from_rdata(name.clone(), self.settings.ttl, data);
-        let range = name
-            .parse_arpa_name()
-            .ok()
-            .filter(|range| range.prefix_len() == range.max_prefix_len());
-        let (is_known, answers): (bool, Vec<Record>) = match range {
+        let (is_known, answers): (bool, Vec<Record>) = match address {
             Some(_) if !self.settings.serves_reverse => return None,
-            Some(range) => {
-                let names = table.names.get(&range.addr());
+            Some(address) => {
+                let names = table.names.get(&address);
                 let matching =
                     names.into_iter().flatten().filter(|_| query.query_type == RecordType::PTR);
                 (
@@ -115,7 +114,10 @@ impl Hosts {
                 )
             }
             None => {
-                let addresses = table.addresses.get(&name.to_lowercase());
+                let addresses = table
+                    .addresses
+                    .get(name)
+                    .or_else(|| table.addresses.get(&name.clone().into_wildcard()));
                 let data = addresses.into_iter().flatten().map(|address| data(*address));
                 (
                     addresses.is_some(),
@@ -125,7 +127,10 @@ impl Hosts {
                 )
             }
         };
-        if !is_known && (self.settings.zones.is_empty() || self.settings.fallthrough.includes(name))
+        if !is_known
+            && (!is_in_zones
+                || self.settings.zones.is_empty()
+                || self.settings.fallthrough.includes(name))
         {
             return None;
         }
@@ -136,7 +141,11 @@ impl Hosts {
     /// Returns the names, after reloading the file if it was modified.
     fn table(&self) -> Arc<Table> {
         let mut cached = self.cached.lock();
-        if cached.checked_at.is_some_and(|checked_at| checked_at.elapsed() < self.settings.reload) {
+        let reload = self.settings.reload;
+        if cached
+            .checked_at
+            .is_some_and(|checked_at| reload.is_zero() || checked_at.elapsed() < reload)
+        {
             return cached.table.clone();
         }
         let modified_at =
@@ -146,7 +155,9 @@ impl Hosts {
             let all = self.settings.inline.iter().cloned().chain(lines(&text));
             let mut table = Table::default();
             for (address, name) in all {
-                table.names.entry(address).or_default().push(name.clone());
+                if !name.is_wildcard() {
+                    table.names.entry(address).or_default().push(name.clone());
+                }
                 table.addresses.entry(name).or_default().push(address);
             }
             cached.table = Arc::new(table);

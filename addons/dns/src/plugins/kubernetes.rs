@@ -3,14 +3,16 @@
 use super::Settings as Block;
 use crate::corefile::{CorefileError, Directive};
 use crate::kubernetes::lookup::{Lookup, LookupResult, Options, Pods};
+use crate::kubernetes::records::Records;
 use crate::kubernetes::watch::Watch;
-use crate::message::Response;
+use crate::message::{Request, Response};
 use crate::names::{self, Fallthrough};
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::Name;
+use parking_lot::RwLockReadGuard;
 use std::sync::Arc;
 
-const OPTIONS: &str = "endpoint_pod_names, fallthrough, namespaces, pods, ttl";
+const OPTIONS: &str = "endpoint_pod_names, fallthrough, ignore, namespaces, noendpoints, pods, ttl";
 const NAME: &str = "kubernetes";
 /// Maximum TTL in seconds.
 const MAX_TTL: u32 = 3600;
@@ -23,12 +25,8 @@ pub(crate) struct Settings {
 }
 
 pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), CorefileError> {
-    let mut zones = names::zones(directive, 0)?;
-    if zones.is_empty() {
-        zones.clone_from(&block.zones);
-    }
-    let options =
-        Options { ttl: 5, pods: Pods::Disabled, endpoint_pod_names: false, namespaces: Vec::new() };
+    let zones = block.zones_of(directive, 0)?;
+    let options = Options { ttl: 5, ..Options::default() };
     let mut settings = Settings { zones, options, fallthrough: Fallthrough::default() };
     for option in &directive.body {
         let options = &mut settings.options;
@@ -38,6 +36,16 @@ pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), Coref
                 options.endpoint_pod_names = true;
             }
             "fallthrough" => settings.fallthrough = Fallthrough::read(option)?,
+            "ignore" if option.args == ["empty_service"] => options.ignores_empty_services = true,
+            "ignore" => return Err(option.error("ignore requires empty_service")),
+            "noendpoints" => options.ignores_endpoints = true,
+            // Settings of CoreDNS's API client, and options of its early versions.
+            "apiserver_burst"
+            | "apiserver_max_inflight"
+            | "apiserver_qps"
+            | "startup_timeout"
+            | "resyncperiod"
+            | "upstream" => {}
             "namespaces" => {
                 option.arg(0, "a namespace")?;
                 options.namespaces.extend(option.args.iter().cloned());
@@ -80,20 +88,32 @@ impl Kubernetes {
         Self { settings, watch }
     }
 
-    /// Whether the records are complete.
-    pub(crate) fn is_ready(&self) -> bool {
-        self.watch.has_synced()
+    /// The records with the options for them, once they are complete.
+    pub(super) fn records(&self) -> Option<(RwLockReadGuard<'_, Records>, &Options)> {
+        self.watch.has_synced().then(|| (self.watch.records.read(), &self.settings.options))
+    }
+
+    /// Namespace and name of the client's Pod; known only with `pods verified`.
+    pub(crate) fn client_pod(&self, request: &Request) -> Option<(String, String)> {
+        let (records, _) = self.records().filter(|(_, options)| options.pods == Pods::Verified)?;
+        records.pod(request.client.ip()).cloned()
+    }
+
+    /// The search domains of the client's Pod in the zone of `name`.
+    pub(super) fn search_domains(&self, name: &Name, request: &Request) -> Option<Vec<Name>> {
+        let zone = names::closest(name, &self.settings.zones)?;
+        let (namespace, _) = self.client_pod(request)?;
+        let services = zone.prepend_label("svc").ok()?;
+        Some(vec![services.prepend_label(namespace.as_bytes()).ok()?, services, zone.clone()])
     }
 
     /// Resolves a query. `None` passes it to the next plugin.
     pub(crate) fn resolve(&self, query: &Query) -> Option<Response> {
-        let zones = self.settings.zones.iter().filter(|zone| zone.zone_of(&query.name));
-        let zone = zones.max_by_key(|zone| zone.num_labels())?;
-        if !self.watch.has_synced() {
+        let zone = names::closest(&query.name, &self.settings.zones)?;
+        let Some((records, options)) = self.records() else {
             return Some(Response::empty(NAME, ResponseCode::ServFail));
-        }
-        let records = self.watch.records.read();
-        let (options, name, kind) = (&self.settings.options, &query.name, query.query_type);
+        };
+        let (name, kind) = (&query.name, query.query_type);
         // Targets of PTR records belong to the cluster's domain, which is the first zone that is
         // not a reverse zone.
         let is_reverse = is_reverse(zone);
@@ -121,7 +141,8 @@ impl Kubernetes {
     }
 }
 
-/// Whether a zone is below `arpa`.
-fn is_reverse(zone: &Name) -> bool {
-    zone.iter().next_back().is_some_and(|label| label == b"arpa")
+/// Whether a zone is for addresses, which `cluster.home.arpa` is not.
+pub(super) fn is_reverse(zone: &Name) -> bool {
+    let mut labels = zone.iter().rev();
+    matches!((labels.next(), labels.next()), (Some(b"arpa"), None | Some(b"in-addr" | b"ip6")))
 }

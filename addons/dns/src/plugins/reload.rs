@@ -16,6 +16,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    pub(crate) const FASTEST: Self = Self { interval: MIN_INTERVAL, jitter: Duration::ZERO };
+
     /// Delay until the next check.
     pub(crate) fn next_delay(&self) -> Duration {
         self.interval + self.jitter.mul_f64(rand::random())

@@ -1,123 +1,216 @@
-//! `rewrite [continue|stop] name [exact|prefix|suffix|substring|regex] FROM TO [answer auto]`:
-//! resolves another name than the client's. The response contains the client's name.
+//! `rewrite [continue|stop] name|type|ttl|rcode|cname …`: changes queries and their responses.
+//!
+//! Records of the new name always get the client's name back, because resolvers reject others.
+//! CoreDNS needs an `answer` rule for that.
+
+mod pattern;
 
 use super::Settings as Block;
 use crate::corefile::{CorefileError, Directive};
-use hickory_proto::rr::Name;
-use regex::Regex;
+use crate::message::Response;
+use crate::names;
+use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use pattern::Pattern;
 
-#[derive(Debug)]
+const FORMS: &str = "name [MATCH] FROM TO [answer …], type FROM TO, ttl [MATCH] NAME SECONDS, \
+    rcode [MATCH] NAME FROM TO, cname [MATCH] FROM TO";
+
 pub(crate) struct Rule {
-    matcher: Matcher,
-    to: String,
+    action: Action,
     /// Whether later rules are applied too.
     continues: bool,
 }
 
-/// Condition on names, in lower case and with a trailing dot.
-#[derive(Debug)]
-enum Matcher {
-    Exact(String),
-    Prefix(String),
-    Suffix(String),
-    Substring(String),
-    Regex(Regex),
+enum Action {
+    Name(Pattern, Answers),
+    Type { from: RecordType, to: RecordType },
+    Ttl { names: Pattern, min: u32, max: u32 },
+    Code { names: Pattern, from: ResponseCode, to: ResponseCode },
+    Alias(Pattern),
+}
+
+/// The `answer` rules of a name rule.
+#[derive(Default)]
+struct Answers {
+    /// Whether all names at and below the new name move back to the client's.
+    is_auto: bool,
+    owners: Vec<Pattern>,
+    values: Vec<Pattern>,
 }
 
 pub(super) fn read(directive: &Directive, block: &mut Block) -> Result<(), CorefileError> {
-    directive.without_body()?;
-    let mut words: &[String] = &directive.args;
-    let mut continues = false;
-    if let Some((first @ ("continue" | "stop"), rest)) =
-        words.split_first().map(|(a, b)| (a.as_str(), b))
-    {
-        (continues, words) = (first == "continue", rest);
-    }
-    match words.split_first() {
-        Some((field, rest)) if field == "name" => words = rest,
-        Some((field, _)) => {
-            return Err(directive.error(format!("rewrite supports only names, not {field:?}")));
-        }
-        None => return Err(directive.error("rewrite requires `name FROM TO`")),
-    }
-    if let [rest @ .., answer, auto] = words
-        && (answer.as_str(), auto.as_str()) == ("answer", "auto")
-    {
-        words = rest;
-    }
-    let (match_type, from, to) = match words {
-        [from, to] => ("exact", from, to),
-        [match_type, from, to] => (match_type.as_str(), from, to),
-        _ => return Err(directive.error("rewrite name requires FROM and TO")),
+    // A body only continues the arguments.
+    let body = directive.body.iter().flat_map(|line| [&line.name].into_iter().chain(&line.args));
+    let mut words: Vec<&str> = directive.args.iter().chain(body).map(String::as_str).collect();
+    let mut keyword = |known: &[&'static str]| {
+        let found = known
+            .iter()
+            .copied()
+            .find(|one| words.first().is_some_and(|word| word.eq_ignore_ascii_case(one)))?;
+        words.remove(0);
+        Some(found)
     };
-    let lowercase = || from.to_lowercase();
-    let fully_qualified = |text: &str| format!("{}.", text.to_lowercase().trim_end_matches('.'));
-    let mut to = to.to_lowercase();
-    let matcher = match match_type {
-        "exact" => {
-            to = fully_qualified(&to);
-            Matcher::Exact(fully_qualified(from))
+    let continues = keyword(&["continue", "stop"]) == Some("continue");
+    let field = keyword(&["name", "type", "ttl", "rcode", "cname"]).unwrap_or_default();
+    let kind = keyword(&pattern::KINDS).unwrap_or("exact");
+    let pattern = |from, to| Pattern::new(directive, kind, from, to);
+    let action = match (field, &words[..]) {
+        ("name", &[from, to, ref rest @ ..]) => {
+            Action::Name(pattern(from, to)?, Answers::read(directive, [kind, from, to], rest)?)
         }
-        "suffix" => {
-            to = fully_qualified(&to);
-            Matcher::Suffix(fully_qualified(from))
+        ("type", &[from, to]) => {
+            Action::Type { from: directive.record_type(from)?, to: directive.record_type(to)? }
         }
-        "prefix" => Matcher::Prefix(lowercase()),
-        "substring" => Matcher::Substring(lowercase()),
-        "regex" => Matcher::Regex(
-            Regex::new(from).map_err(|error| directive.error(format!("rewrite: {error}")))?,
-        ),
-        other => {
-            let known = "exact, prefix, suffix, substring, regex";
-            return Err(directive.error(format!(
-                "rewrite name: unknown match type {other:?}; supported are {known}"
-            )));
+        ("ttl", &[name, range]) => {
+            let (min, max) = range.split_once('-').unwrap_or((range, range));
+            let bound =
+                |text: &str, open| if text.is_empty() { Ok(open) } else { directive.number(text) };
+            let (min, max) = (bound(min, 0)?, bound(max, u32::MAX)?);
+            if min > max {
+                return Err(directive.invalid("range", range));
+            }
+            Action::Ttl { names: pattern(name, "")?, min, max }
         }
+        ("rcode", &[name, from, to]) => Action::Code {
+            names: pattern(name, "")?,
+            from: directive.response_code(from)?,
+            to: directive.response_code(to)?,
+        },
+        ("cname", &[from, to]) => Action::Alias(pattern(from, to)?),
+        _ => return Err(unexpected(directive, &words)),
     };
-    block.rewrite.push(Rule { matcher, to, continues });
+    block.rewrite.push(Rule { action, continues });
     Ok(())
 }
 
-/// Applies rules to a name; `None` if none matches.
-pub(crate) fn apply(rules: &[Rule], name: &Name) -> Option<Name> {
-    let mut text = name.to_lowercase().to_ascii();
-    let mut is_changed = false;
-    for rule in rules {
-        let Some(mut changed) = rule.apply(&text) else { continue };
-        if !changed.ends_with('.') {
-            changed.push('.');
+fn unexpected(directive: &Directive, words: &[&str]) -> CorefileError {
+    directive.error(format!("rewrite: unexpected {:?}; supported are {FORMS}", words.join(" ")))
+}
+
+impl Answers {
+    fn read(
+        directive: &Directive,
+        [kind, from, to]: [&str; 3],
+        mut words: &[&str],
+    ) -> Result<Self, CorefileError> {
+        let mut answers = Self { is_auto: kind == "exact", ..Self::default() };
+        if words.first().is_some_and(|first| *first != "answer") {
+            return Err(unexpected(directive, words));
         }
-        (text, is_changed) = (changed, true);
+        while !words.is_empty() {
+            words = match words.strip_prefix(&["answer"]).unwrap_or(words) {
+                ["auto", rest @ ..] if kind == "suffix" => {
+                    answers.owners.push(Pattern::new(directive, kind, to, from)?);
+                    answers.values.push(Pattern::new(directive, kind, to, from)?);
+                    rest
+                }
+                ["auto", rest @ ..] => {
+                    answers.is_auto = true;
+                    rest
+                }
+                [part @ ("name" | "value"), from, to, rest @ ..] => {
+                    let list =
+                        if *part == "name" { &mut answers.owners } else { &mut answers.values };
+                    list.push(Pattern::new(directive, "regex", from, to)?);
+                    rest
+                }
+                _ => return Err(unexpected(directive, words)),
+            };
+        }
+        Ok(answers)
+    }
+
+    fn restore(&self, record: &mut Record, old: &Name, new: &Name) {
+        let restore = |name: &mut Name, patterns: &[Pattern]| {
+            for pattern in patterns.iter().rev() {
+                pattern.replace(name);
+            }
+            if self.is_auto
+                && new.zone_of(name)
+                && let Ok(moved) = Name::from_labels(names::relative(name, new).chain(old.iter()))
+            {
+                *name = moved;
+            }
+        };
+        if record.name == *new {
+            record.name.clone_from(old);
+        } else {
+            restore(&mut record.name, &self.owners);
+        }
+        let value = match &mut record.data {
+            RData::CNAME(target) => &mut target.0,
+            RData::NS(target) => &mut target.0,
+            RData::PTR(target) => &mut target.0,
+            RData::MX(mx) => &mut mx.exchange,
+            RData::SRV(srv) => &mut srv.target,
+            RData::SOA(soa) => &mut soa.mname,
+            _ => return,
+        };
+        restore(value, &self.values);
+    }
+}
+
+/// A query after the rules.
+pub(crate) struct Rewritten<'a> {
+    pub(crate) query: Query,
+    /// The rules that matched, each with the name before it.
+    applied: Vec<(&'a Action, Name)>,
+}
+
+/// Applies rules to a query; `None` if the result is no valid name.
+pub(crate) fn apply<'a>(rules: &'a [Rule], query: &Query) -> Option<Rewritten<'a>> {
+    let (mut query, mut applied) = (query.clone(), Vec::new());
+    for rule in rules {
+        let before = query.name.clone();
+        match &rule.action {
+            Action::Name(pattern, _) => match pattern.apply(&before) {
+                Some(name) => query.name = name.ok()?,
+                None => continue,
+            },
+            Action::Type { from, to } if *from == query.query_type => query.query_type = *to,
+            Action::Ttl { names, .. } | Action::Code { names, .. }
+                if names.apply(&before).is_some() => {}
+            Action::Alias(_) => {}
+            _ => continue,
+        }
+        applied.push((&rule.action, before));
         if !rule.continues {
             break;
         }
     }
-    is_changed.then(|| Name::from_ascii(&text).ok()).flatten()
+    Some(Rewritten { query, applied })
 }
 
-impl Rule {
-    fn apply(&self, name: &str) -> Option<String> {
-        match &self.matcher {
-            Matcher::Exact(from) => (name == from).then(|| self.to.clone()),
-            Matcher::Prefix(from) => {
-                name.strip_prefix(from.as_str()).map(|rest| format!("{}{rest}", self.to))
+impl Rewritten<'_> {
+    /// Applies the `cname` rules. The answers then end with the changed alias, which is unresolved.
+    pub(crate) fn change_aliases(&self, response: &mut Response) {
+        for (action, _) in self.applied.iter().rev() {
+            let Action::Alias(pattern) = action else { continue };
+            let changed = response.answers.iter_mut().position(|record| match &mut record.data {
+                RData::CNAME(target) => pattern.replace(&mut target.0),
+                _ => false,
+            });
+            if let Some(at) = changed {
+                response.answers.truncate(at + 1);
             }
-            Matcher::Suffix(from) => {
-                name.strip_suffix(from.as_str()).map(|rest| format!("{rest}{}", self.to))
+        }
+    }
+
+    pub(crate) fn change_response(&self, response: &mut Response) {
+        let mut new = &self.query.name;
+        for (action, old) in self.applied.iter().rev() {
+            match action {
+                Action::Name(_, answers) => {
+                    response.records_mut().for_each(|record| answers.restore(record, old, new))
+                }
+                Action::Ttl { min, max, .. } => response
+                    .records_mut()
+                    .for_each(|record| record.ttl = record.ttl.clamp(*min, *max)),
+                Action::Code { from, to, .. } if response.code == *from => response.code = *to,
+                _ => {}
             }
-            Matcher::Substring(from) => {
-                name.contains(from.as_str()).then(|| name.replace(from.as_str(), &self.to))
-            }
-            Matcher::Regex(regex) => {
-                // Patterns may omit the trailing dot.
-                let found =
-                    regex.captures(name).or_else(|| regex.captures(name.trim_end_matches('.')))?;
-                let groups = found.iter().enumerate().skip(1);
-                let put = |text: String, (at, group): (usize, Option<regex::Match<'_>>)| {
-                    text.replace(&format!("{{{at}}}"), group.map_or("", |group| group.as_str()))
-                };
-                Some(groups.fold(self.to.clone(), put))
-            }
+            new = old;
         }
     }
 }

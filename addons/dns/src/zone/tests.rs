@@ -42,7 +42,7 @@ async fn lookup(zones: &[Zone]) -> Option<RData> {
     query.add_query(Query::query("www.test.".parse().unwrap(), RecordType::A));
     let request =
         message::decode(&query.to_vec().unwrap(), ([127, 0, 0, 1], 1).into(), false).ok()?;
-    Message::from_vec(&serve(zones, &request).await)
+    Message::from_vec(&serve(zones, request).await?)
         .unwrap()
         .answers
         .pop()

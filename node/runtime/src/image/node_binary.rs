@@ -43,6 +43,14 @@ const FILES: &[(&str, &str)] = &[
     ("etc/nsswitch.conf", "hosts: files dns\n"),
 ];
 
+/// The system's certificate authorities on Debian, Fedora and SUSE, for DNS over TLS. The image has
+/// them at the first path.
+const CA_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
+
 /// Name of the image for this release.
 pub fn name() -> String {
     format!("{REPOSITORY}:{}", env!("CARGO_PKG_VERSION"))
@@ -194,6 +202,11 @@ fn required_files(program: &Path) -> Result<Vec<LayerFile>> {
     if files.len() > 1 && cache.exists() {
         files.push(LayerFile::new(cache, cache)?);
     }
+    files.extend(
+        CA_BUNDLES
+            .iter()
+            .find_map(|path| LayerFile::new(path.as_ref(), CA_BUNDLES[0].as_ref()).ok()),
+    );
     Ok(files)
 }
 
