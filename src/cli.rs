@@ -10,9 +10,9 @@ use stdx::telemetry::Format;
 
 use crate::process_setup::ProcessFlags;
 use crate::{
-    apiserver, certs, completion, config_file, controllers, dev, dns, doctor, env, host, image,
-    kubeconfig, machine, metrics, node, proxy, scheduler, server, snapshot, status, store,
-    terminal, token, version, why,
+    apiserver, certs, cloud_controller_manager, completion, config_file, controllers, dev, dns,
+    doctor, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
+    snapshot, status, store, terminal, token, version, why,
 };
 
 /// Default filter for noisy targets: openraft warns of every late heartbeat and every failed connection to a member,
@@ -128,6 +128,7 @@ pub(crate) enum Command {
     Snapshot(snapshot::Args),
     Apiserver(Box<apiserver::Args>),
     Controllers(controllers::Args),
+    CloudControllerManager(Box<cloud_controller_manager::Args>),
     Scheduler(scheduler::Args),
     Proxy(proxy::Args),
     Dns(dns::Args),
@@ -149,6 +150,7 @@ impl Command {
                 | Self::Store(_)
                 | Self::Apiserver(_)
                 | Self::Controllers(_)
+                | Self::CloudControllerManager(_)
                 | Self::Scheduler(_)
                 | Self::Proxy(_)
                 | Self::Dns(_)
@@ -181,6 +183,9 @@ impl Command {
             Self::Snapshot(args) => snapshot::run(args).await,
             Self::Apiserver(args) => Box::pin(apiserver::run(*args)).await,
             Self::Controllers(args) => Box::pin(controllers::run(args)).await,
+            Self::CloudControllerManager(args) => {
+                Box::pin(cloud_controller_manager::run(*args)).await
+            }
             Self::Scheduler(args) => Box::pin(scheduler::run(args)).await,
             Self::Proxy(args) => proxy::run(args).await,
             Self::Dns(args) => dns::run(args).await,

@@ -25,6 +25,9 @@ pub(crate) struct Args {
     /// CIDR range of Service cluster IPs, as configured in the API servers.
     #[arg(long, default_value = "10.96.0.0/16")]
     service_cluster_ip_range: stdx::PerFamily<ipnet::IpNet>,
+    /// Let the cluster's DNS run on nodes that a cloud's own controller manager has yet to initialize.
+    #[arg(long, value_name = "NAME", value_parser = ["external"])]
+    cloud_provider: Option<String>,
     #[command(flatten)]
     flags: ElectedFlags,
 }
@@ -83,7 +86,8 @@ pub(crate) async fn lead(config: Arc<Configuration>, informers: Informers, term:
 }
 
 /// Runs until SIGINT or SIGTERM.
-pub(crate) async fn run(args: Args) -> Result<()> {
+pub(crate) async fn run(mut args: Args) -> Result<()> {
+    args.flags.external_cloud_provider = args.cloud_provider.is_some();
     let host = nix::unistd::gethostname().context("reading the host name")?;
     let host = host.to_string_lossy().into_owned();
     let services = args.service_cluster_ip_range;

@@ -27,7 +27,7 @@ pub(crate) struct ElectedFlags {
     allocate_node_cidrs: bool,
     /// CIDR range of Pod IPs; for dual stack, one of each IP family with a comma.
     #[arg(long, default_value = "10.244.0.0/16")]
-    cluster_cidr: stdx::PerFamily<ipnet::IpNet>,
+    pub cluster_cidr: stdx::PerFamily<ipnet::IpNet>,
     #[command(flatten)]
     masks: node_cidr_masks::MaskFlags,
     /// DNS domain of the cluster.
@@ -51,6 +51,8 @@ pub(crate) struct ElectedFlags {
     /// Addons to disable: dns, local-storage, … Their objects are deleted. Must be the same on all masters.
     #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = PossibleValuesParser::new(controllers::addon_names()))]
     disable: Vec<String>,
+    #[arg(skip)]
+    pub external_cloud_provider: bool,
 }
 
 impl ElectedFlags {
@@ -117,6 +119,7 @@ impl ElectedFlags {
             service_cidr: services.primary(),
             secondary_service_cidr: services.secondary(),
             cluster_domain: self.cluster_domain.clone(),
+            external_cloud_provider: self.external_cloud_provider,
             disabled_addons: self.disable.clone(),
             ..controllers::Config::default()
         })

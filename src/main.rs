@@ -4,6 +4,8 @@ mod apiserver;
 mod bootstrap_token;
 mod certs;
 mod cli;
+mod cloud_controller_manager;
+mod cloud_provider;
 mod completion;
 mod config_file;
 mod controllers;

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use crate::apiserver::feature_gates;
 use crate::apiserver::flags::ApiFlags;
 use crate::apiserver::other_flags::OtherFlags;
+use crate::cloud_controller_manager::{self, CloudFlags};
 use crate::controllers::Configuration;
 use crate::elected_flags::ElectedFlags;
 use crate::store::{StoreFlags, serve_store};
@@ -23,7 +24,8 @@ const COMPACTION_INTERVAL: Duration = Duration::from_secs(300);
 /// Memory for recent events. The API server has no watch cache: all its watches resume from these, or from disk.
 const RING_BYTES: usize = 32 << 20;
 /// Components selectable with `--components`.
-const COMPONENTS: [&str; 4] = ["store", "apiserver", "controllers", "scheduler"];
+const COMPONENTS: [&str; 5] =
+    ["store", "apiserver", "controllers", "scheduler", "cloud-controller-manager"];
 
 /// Run a master: store, API server, scheduler and controllers.
 #[derive(Debug, clap::Args)]
@@ -42,9 +44,11 @@ pub(crate) struct Args {
         long,
         value_delimiter = ',',
         value_name = "LIST",
-        default_value = "store,apiserver,controllers,scheduler"
+        default_value = "store,apiserver,controllers,scheduler,cloud-controller-manager"
     )]
     components: Vec<String>,
+    #[command(flatten)]
+    cloud: CloudFlags,
 }
 
 /// Runs until SIGINT, SIGTERM or a failure of the store.
@@ -59,6 +63,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "--components must include store and apiserver; the others have their own commands: trireme --help"
         );
     }
+    let cloud = args.cloud.config(args.elected.cluster_cidr)?;
     crate::process_setup::protect_from_oom_killer();
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
     let elected = Shutdown::new();
@@ -66,10 +71,17 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     // Shared, so that each Pod is in memory once.
     let informers = Informers::new(replica.controllers_client(), elected.clone());
     if wants("controllers") {
-        let flags = args.elected.with_signing_authority(&args.api.cert_dir);
+        let mut flags = args.elected.with_signing_authority(&args.api.cert_dir);
+        flags.external_cloud_provider = args.cloud.provider.is_external();
         let (name, services) = (&args.store.name, args.api.service_cluster_ip_range);
         let config = crate::controllers::configuration(flags, name, &args.api.ca_file(), services)?;
         tasks.push(replica.controllers(config, informers.clone(), elected.clone()));
+    }
+    if let Some(config) = cloud.filter(|_| wants("cloud-controller-manager")) {
+        let election = election::Config::new(&config.lease, &args.store.name);
+        let running =
+            cloud_controller_manager::elect(config, election, informers.clone(), elected.clone());
+        tasks.push(stdx::task::spawn("cloud-controller-manager", running));
     }
     if wants("scheduler") {
         tasks.push(replica.scheduler(&args.store.name, informers, elected.clone()));

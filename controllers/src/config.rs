@@ -180,6 +180,8 @@ pub struct Config {
     /// Range of the other IP family, in a dual-stack cluster.
     pub secondary_service_cidr: Option<IpNet>,
     pub cluster_domain: String,
+    /// Whether a cloud's own controller manager initializes the nodes.
+    pub external_cloud_provider: bool,
     /// Names of addons that are not installed.
     pub disabled_addons: Vec<String>,
 }
@@ -203,6 +205,7 @@ impl Default for Config {
             service_cidr: "10.96.0.0/16".parse().expect("a valid network"),
             secondary_service_cidr: None,
             cluster_domain: "cluster.local".to_owned(),
+            external_cloud_provider: false,
             disabled_addons: Vec::new(),
         }
     }

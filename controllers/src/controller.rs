@@ -24,7 +24,7 @@ pub struct Controller {
 
 pub(crate) type LoopFuture = BoxFuture<'static, Result<(), Error>>;
 
-pub(crate) type ReconcileFuture = BoxFuture<'static, Result<Action, Error>>;
+pub type ReconcileFuture = BoxFuture<'static, Result<Action, Error>>;
 
 pub(crate) enum Mode {
     /// Reconciles key by key.

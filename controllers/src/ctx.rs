@@ -26,18 +26,18 @@ const OWN_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Names the object to reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub struct Key {
     /// Empty for cluster-scoped objects.
     pub namespace: String,
     pub name: String,
 }
 
 impl Key {
-    pub(crate) fn new(namespace: &str, name: &str) -> Self {
+    pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }
 
-    pub(crate) fn of<K: Kind>(object: &K) -> Self {
+    pub fn of<K: Kind>(object: &K) -> Self {
         let meta = object.metadata();
         Self::new(
             meta.namespace.as_deref().unwrap_or_default(),
@@ -58,7 +58,7 @@ impl fmt::Display for Key {
 
 /// When a key is reconciled next, after a success.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     /// After the next change.
     #[default]
     AwaitChange,
@@ -84,7 +84,7 @@ struct OwnWrite {
     until: Instant,
 }
 
-pub(crate) struct Ctx {
+pub struct Ctx {
     /// Client of the leader's term.
     pub client: Client,
     pub informers: Informers,
@@ -95,7 +95,7 @@ pub(crate) struct Ctx {
 
 impl Ctx {
     /// `component` is the controller's name in events.
-    pub(crate) fn new(
+    pub fn new(
         name: &str,
         component: &str,
         client: &Client,
@@ -113,11 +113,11 @@ impl Ctx {
         }
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub fn now(&self) -> Timestamp {
         Timestamp::now()
     }
 
-    pub(crate) fn cache<K: Kind>(&self) -> Informer<K> {
+    pub fn cache<K: Kind>(&self) -> Informer<K> {
         self.informers.of::<K>()
     }
 
@@ -155,13 +155,13 @@ impl Ctx {
         Ok(made)
     }
 
-    pub(crate) async fn update<K: Kind>(&self, key: &Key, object: &K) -> Result<K, Error> {
+    pub async fn update<K: Kind>(&self, key: &Key, object: &K) -> Result<K, Error> {
         let written = self.client.update(object).await.context("update")?;
         self.wrote(key, &written);
         Ok(written)
     }
 
-    pub(crate) async fn update_status<K: Kind>(&self, key: &Key, object: &K) -> Result<K, Error> {
+    pub async fn update_status<K: Kind>(&self, key: &Key, object: &K) -> Result<K, Error> {
         let written = self.client.update_status(object).await.context("update the status")?;
         self.wrote(key, &written);
         Ok(written)
@@ -216,12 +216,12 @@ impl Ctx {
     }
 
     /// Records an event of type `Normal`.
-    pub(crate) fn normal<K: Kind>(&self, object: &K, reason: &str, note: &str) {
+    pub fn normal<K: Kind>(&self, object: &K, reason: &str, note: &str) {
         self.record(object, events::Type::Normal, reason, note);
     }
 
     /// Records an event of type `Warning`.
-    pub(crate) fn warning<K: Kind>(&self, object: &K, reason: &str, note: &str) {
+    pub fn warning<K: Kind>(&self, object: &K, reason: &str, note: &str) {
         self.record(object, events::Type::Warning, reason, note);
     }
 }

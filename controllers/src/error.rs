@@ -31,7 +31,7 @@ impl Error {
 }
 
 /// Adds the attempted action to the error of a request.
-pub(crate) trait Context<T> {
+pub trait Context<T> {
     fn context(self, action: &'static str) -> Result<T, Error>;
     /// As [`Self::context`]; returns `None` if the object doesn't exist.
     fn ignore_not_found(self, action: &'static str) -> Result<Option<T>, Error>;

@@ -11,6 +11,7 @@ mod config;
 mod controller;
 mod ctx;
 mod error;
+pub mod framework;
 mod manager;
 mod served;
 mod watch;
@@ -41,7 +42,7 @@ mod storage;
 #[cfg(test)]
 mod testing;
 
-pub use addons::{addon_names, dns_address, metrics::METRICS_NODE_LABEL};
+pub use addons::{CLOUD_USER, addon_names, dns_address, metrics::METRICS_NODE_LABEL};
 pub use certificates::{node_recovery, serving_names};
 pub use config::{Autoscaling, Config, EvictionLimits, Profile, Signing};
 pub use error::Error;

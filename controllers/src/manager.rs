@@ -185,19 +185,13 @@ async fn start(
     shutdown: Shutdown,
 ) -> Result<(), Error> {
     let queue = Arc::new(Queue::default());
-    let (synced, initial) = {
-        let mut watch = match controller.mode {
-            Mode::Reconciler { .. } => Watch::queueing(&ctx, &informers, &queue, &shutdown),
-            Mode::Loop { .. } => Watch::informers_only(&informers),
-        };
-        controller.mode.watch()(&mut watch);
-        (watch.synced, watch.initial)
+    let mut watch = match controller.mode {
+        Mode::Reconciler { .. } => Watch::queueing(&ctx, &informers, &queue, &shutdown),
+        Mode::Loop { .. } => Watch::informers_only(&informers),
     };
-    if shutdown.guard(futures::future::join_all(synced)).await.is_none() {
+    controller.mode.watch()(&mut watch);
+    if shutdown.guard(watch.queue_existing()).await.is_none() {
         return Ok(());
-    }
-    for add_existing in initial {
-        add_existing();
     }
     match controller.mode {
         Mode::Loop { run, .. } => run(ctx, shutdown).await,

@@ -15,7 +15,7 @@ use std::{
 use stdx::Shutdown;
 
 /// Subscriptions of a controller.
-pub(crate) struct Watch<'a> {
+pub struct Watch<'a> {
     informers: &'a Informers,
     /// `None` if only the informers are to be started.
     queue: Option<Weak<Queue<Key>>>,
@@ -51,6 +51,14 @@ impl<'a> Watch<'a> {
         let (queue, ctx) = (Some(Arc::downgrade(queue)), Some(Arc::downgrade(ctx)));
         let shutdown = shutdown.clone();
         Self { informers, queue, ctx, shutdown, synced: Vec::new(), initial: Vec::new() }
+    }
+
+    /// Waits for the informers, and queues the keys of all existing objects.
+    pub(crate) async fn queue_existing(self) {
+        futures::future::join_all(self.synced).await;
+        for add_existing in self.initial {
+            add_existing();
+        }
     }
 
     /// Starts an informer without subscribing to it.
@@ -117,7 +125,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Reconciles a key when the controller starts.
-    pub(crate) fn at_start(&self, key: Key) {
+    pub fn at_start(&self, key: Key) {
         if let Some(queue) = self.queue.as_ref().and_then(Weak::upgrade) {
             queue.add(key);
         }
@@ -157,7 +165,7 @@ impl<'a> Watch<'a> {
 
     /// Maps a change to keys. The old state is `None` for a new object, the new one for a deleted
     /// object.
-    pub(crate) fn changes<K: Kind>(
+    pub fn changes<K: Kind>(
         &mut self,
         keys: impl Fn(&Ctx, Option<&K>, Option<&K>) -> Vec<Key> + Send + Sync + 'static,
     ) {

@@ -21,6 +21,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use stdx::PerFamily;
 
+use crate::cloud_provider::CloudProvider;
 use crate::machine::ip_families::IpFamilies;
 use crate::machine::ports::{AGENT_PORT, API_PORT, CLIENT_PORT, PEER_PORT, url};
 
@@ -53,6 +54,8 @@ pub(crate) struct Cluster {
     pub hosts: Vec<Host>,
     /// Port of the load balancer in front of the API servers.
     pub front: u16,
+    #[serde(default)]
+    pub cloud: CloudProvider,
 }
 
 /// Role of a host.
@@ -266,6 +269,7 @@ impl Cluster {
         }
         let (kind, runtime) = (KIND.to_owned(), runtime.to_owned());
         Ok(Self {
+            cloud: CloudProvider::of_new_cluster(),
             kind,
             format: IPV4_FORMAT,
             ip_family: IpFamilies::Ipv4,

@@ -69,6 +69,8 @@ pub(crate) struct Args {
     /// Failure detection timeouts: fast, or upstream for the Kubernetes defaults.
     #[arg(long, default_value = "fast")]
     profile: String,
+    #[command(flatten)]
+    cloud: crate::cloud_provider::CloudProvider,
     /// Comma-separated components of each master, such as store,apiserver [default: all].
     #[arg(long, value_name = "LIST")]
     components: Option<String>,
@@ -99,10 +101,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let hosts = root.then(|| Hosts::open(&dir).map(Arc::new)).transpose()?;
     cleanup::clean(&dir, known.as_ref(), hosts.as_deref()).await?;
     let fresh = known.is_none();
-    let cluster = match known {
+    let mut cluster = match known {
         Some(cluster) => check_existing(&args, cluster, root)?,
         None => plan(&args, &runtime, hosts.as_deref()).await?,
     };
+    cluster.cloud = args.cloud.or(cluster.cloud);
     let front = listen(cluster.front).await?;
     check_disk(&dir)?;
     let processes = Processes::new(&dir);

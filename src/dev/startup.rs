@@ -82,7 +82,9 @@ impl<'a> Startup<'a> {
         let command = command.no_binary_name(true).args_override_self(true);
         let family = format!("--ip-family={}", cluster.ip_family);
         let matches = command.try_get_matches_from(flags.settings().chain([&family]))?;
-        let settings = Settings::from_arg_matches(&matches)?;
+        let mut settings = Settings::from_arg_matches(&matches)?;
+        settings.cloud = cluster.cloud.clone();
+        settings.cloud.load()?;
         settings.check_families(cluster.gateway())?;
         Ok(Self {
             dir,

@@ -14,6 +14,7 @@ use super::service::System;
 use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
 use super::{address, files, installation, retry};
+use crate::cloud_provider::CloudProvider;
 use crate::doctor::{self, Purpose};
 use crate::node::container_runtime::RuntimeFlags;
 use crate::terminal::{self, Output, Steps};
@@ -100,12 +101,14 @@ impl MachineFlags {
 }
 
 /// Creates the cluster and waits until it is ready.
-pub(crate) async fn run(args: Args) -> Result<()> {
+pub(crate) async fn run(mut args: Args) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
         bail!(
             "`trireme init` must run as root; for a test cluster without root, use `trireme dev`"
         );
     }
+    args.settings.cloud = args.settings.cloud.or(CloudProvider::of_new_cluster());
+    args.settings.cloud.load()?;
     args.machine.preflight(true).await?;
     args.first_master()?;
     installation::prepare().await?;

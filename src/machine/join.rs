@@ -190,6 +190,7 @@ pub(crate) async fn join(
     let (servers, token) = match string.role {
         Role::Node => (string.servers.clone(), Some(string.token.clone())),
         Role::Server => {
+            settings.cloud.load().context("cloud provider of the cluster")?;
             let key = string.key.as_deref();
             let key = key.context("this join string has no encryption key for masters")?;
             let token = string.bootstrap_token()?;

@@ -48,6 +48,9 @@ pub(crate) struct Settings {
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     #[serde(default)]
     pub disable: Vec<String>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub cloud: crate::cloud_provider::CloudProvider,
 }
 
 impl Settings {
@@ -67,6 +70,7 @@ impl Settings {
         let issuer = format!("https://kubernetes.default.svc.{}", self.cluster_domain);
         flags["service-account-issuer"] = json!(issuer);
         flags["disable"] = json!(self.disable);
+        self.cloud.add_server_flags(&mut flags);
         flags
     }
 
@@ -110,5 +114,20 @@ impl Settings {
         let map = map.context("reading the cluster's settings")?;
         let text = map["data"]["cluster.json"].as_str().unwrap_or_default();
         serde_json::from_str(text).with_context(|| format!("ConfigMap kube-system/{NAME}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_joining_master_has_a_cloud_provider_only_if_its_cluster_has_one() {
+        let mut stored = json!({"cluster-cidr": "10.244.0.0/16", "service-cluster-ip-range": "10.96.0.0/16",
+            "cluster-domain": "cluster.local", "profile": "upstream"});
+        let flags = |stored: &Value| Settings::deserialize(stored).unwrap().server_flags();
+        assert_eq!(flags(&stored).get("cloud-provider"), None);
+        stored["cloud-provider"] = json!("metal");
+        assert_eq!(flags(&stored)["cloud-provider"], "metal");
     }
 }

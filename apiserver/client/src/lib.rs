@@ -8,6 +8,7 @@
 //! that loses its master continues at another.
 
 mod client;
+pub mod cloud_provider;
 pub mod csi_migration;
 pub mod election;
 mod error;

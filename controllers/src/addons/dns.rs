@@ -79,8 +79,19 @@ fn objects(config: &Config) -> Vec<Object> {
         of("/api/v1/namespaces/kube-system/serviceaccounts", account),
         of("/api/v1/namespaces/kube-system/configmaps", settings),
         of("/api/v1/namespaces/kube-system/services", service(dns_address(config.service_cidr))),
-        of("/apis/apps/v1/namespaces/kube-system/deployments", deployment()),
+        of("/apis/apps/v1/namespaces/kube-system/deployments", for_cloud(config, deployment())),
     ]
+}
+
+/// An external cloud controller manager may need the DNS to initialize the first node. Other clusters don't get the
+/// toleration, which would replace their Pods in an upgrade.
+fn for_cloud(config: &Config, mut deployment: Value) -> Value {
+    let tolerations = deployment["spec"]["template"]["spec"]["tolerations"].as_array_mut();
+    if let Some(tolerations) = tolerations.filter(|_| config.external_cloud_provider) {
+        let key = client::cloud_provider::UNINITIALIZED_TAINT;
+        tolerations.push(json!({"key": key, "operator": "Exists", "effect": "NoSchedule"}));
+    }
+    deployment
 }
 
 fn service(address: IpAddr) -> Value {

@@ -6,6 +6,7 @@
 //! object. A deleted object is created again when another replica becomes the leader; to remove an
 //! addon, disable it.
 
+mod cloud_controller_manager;
 mod dns;
 pub(crate) mod dns_spread;
 mod local_storage;
@@ -14,6 +15,7 @@ mod node_recovery;
 mod rbac;
 mod tls_bootstrap;
 
+pub use cloud_controller_manager::CLOUD_USER;
 pub use dns::dns_address;
 
 use crate::{
@@ -68,6 +70,7 @@ impl Object {
 /// All addons.
 pub(crate) const ADDONS: &[&Addon] = &[
     // One per line.
+    &cloud_controller_manager::ADDON,
     &dns::ADDON,
     &local_storage::DEF,
     &metrics::ADDON,

@@ -40,9 +40,8 @@ pub(super) fn binding(
 }
 
 fn metadata(collection: &str, name: &str) -> Value {
-    if collection.contains("/namespaces/") {
-        json!({"name": name, "namespace": "kube-public"})
-    } else {
-        json!({"name": name})
+    match collection.split('/').skip_while(|part| *part != "namespaces").nth(1) {
+        Some(namespace) => json!({"name": name, "namespace": namespace}),
+        None => json!({"name": name}),
     }
 }

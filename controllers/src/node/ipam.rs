@@ -8,7 +8,8 @@
 //!
 //! If two nodes have overlapping Pod CIDRs nevertheless, the node that registered later gets the
 //! condition `NetworkUnavailable`, whose taint keeps new Pods away. A Pod CIDR can't be changed,
-//! and routes lead to only one of the two nodes.
+//! and routes lead to only one of the two nodes. Once a route controller or a network plugin has
+//! written the condition, it belongs to that component.
 
 use super::name;
 use crate::{
@@ -184,6 +185,9 @@ fn network_changes(nodes: &[Arc<Node>]) -> Vec<(Arc<Node>, &'static str, String)
     let conflicts = conflicts(nodes);
     let change = |node: &Arc<Node>| {
         let shown = network_condition(node);
+        if shown.is_some_and(|one| !matches!(one.reason.as_deref(), Some(IN_USE | UNIQUE))) {
+            return None;
+        }
         let shown = shown.filter(|one| one.reason.as_deref() == Some(IN_USE));
         match (conflicts.get(name(node)), shown) {
             (Some(older), None) => {
@@ -429,6 +433,16 @@ mod tests {
         assert_eq!(network_changes(&[Arc::new(back.clone()), nodes[1].clone()]), []);
         let [(_, over, _)] = network_changes(&[Arc::new(back)])[..] else { panic!("no change") };
         assert_eq!(over, "False");
+    }
+
+    #[test]
+    fn the_condition_of_a_route_controller_is_left_alone() {
+        let mut younger = Node::clone(&registered("b", 9, json!("10.0.1.0/24")));
+        younger.status = node_status("NoRouteCreated");
+        assert_eq!(
+            network_changes(&[registered("a", 1, json!("10.0.1.0/24")), Arc::new(younger)]),
+            []
+        );
     }
 
     fn node_status(reason: &str) -> Option<k8s_openapi::api::core::v1::NodeStatus> {

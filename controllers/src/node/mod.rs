@@ -11,12 +11,12 @@ use crate::ctx::Ctx;
 use k8s_openapi::api::core::v1::Node;
 use std::time::Duration;
 
-pub(crate) fn name(node: &Node) -> &str {
+pub fn name(node: &Node) -> &str {
     node.metadata.name.as_deref().unwrap_or_default()
 }
 
 /// Status of the Ready condition; empty without one.
-pub(crate) fn ready(node: &Node) -> &str {
+pub fn ready(node: &Node) -> &str {
     let status = node.status.as_ref();
     let mut all = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
     all.find(|one| one.type_ == "Ready").map_or("", |one| one.status.as_str())

@@ -10,12 +10,12 @@ use k8s_openapi::{
 pub(crate) const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// Set while the Ready condition is Unknown.
 pub(crate) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-/// Set by an administrator: the machine is off, and its Pods may be replaced.
-pub(crate) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// Set by an administrator or the cloud controllers: the machine is off, and its Pods may be replaced.
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 /// Effect: no new Pods are scheduled.
-pub(crate) const NO_SCHEDULE: &str = "NoSchedule";
+pub const NO_SCHEDULE: &str = "NoSchedule";
 /// Effect: Pods are evicted.
-pub(crate) const NO_EXECUTE: &str = "NoExecute";
+pub const NO_EXECUTE: &str = "NoExecute";
 
 /// Type and status of a condition, and the taint that follows.
 const CONDITION_TAINTS: [(&str, &str, &str); 6] = [
@@ -29,7 +29,7 @@ const CONDITION_TAINTS: [(&str, &str, &str); 6] = [
 /// Set while the node is cordoned.
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
-pub(crate) fn of(node: &Node) -> &[Taint] {
+pub fn of(node: &Node) -> &[Taint] {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref());
     taints.unwrap_or_default()
 }

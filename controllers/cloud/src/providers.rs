@@ -1,0 +1,6 @@
+//! The table of providers.
+
+use crate::provider::Definition;
+
+/// All providers.
+pub const PROVIDERS: &[&Definition] = &[];
