@@ -38,6 +38,7 @@ PROGRAMS = {
     'helm': 'Helm 4: a chart with definitions and hooks',
     'gateway_api': 'definitions and policy of the Gateway API, with its examples',
     'traefik': 'Traefik as a controller of the Gateway API',
+    'ingress': 'the Ingress example: Traefik behind a load balancer',
     'gatekeeper': 'Gatekeeper: a policy for Pods',
     'opa': 'Open Policy Agent as an admission webhook',
     'debian': 'the package on a bare Debian with its systemd',

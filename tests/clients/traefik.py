@@ -106,8 +106,13 @@ def archive(cache):
 
 
 def prepare(cache):
+    """Downloads Traefik and the Gateway API; returns what is missing."""
+    return prepare_image(cache) or gateway_api.prepare(cache)
+
+
+def prepare_image(cache: str) -> str | None:
     """Downloads Traefik and makes its image; returns what is missing."""
-    missing = missing_programs('micromamba') or gateway_api.prepare(cache)
+    missing = missing_programs('micromamba')
     if missing or os.path.exists(archive(cache)):
         return missing
     os.makedirs(os.path.dirname(archive(cache)), exist_ok=True)
