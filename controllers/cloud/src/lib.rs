@@ -7,6 +7,7 @@ mod config;
 mod controller;
 mod external;
 mod manager;
+pub mod metal;
 mod node;
 mod node_lifecycle;
 pub mod provider;

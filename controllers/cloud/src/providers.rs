@@ -3,4 +3,4 @@
 use crate::provider::Definition;
 
 /// All providers.
-pub const PROVIDERS: &[&Definition] = &[];
+pub const PROVIDERS: &[&Definition] = &[&crate::metal::DEF];
