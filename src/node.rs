@@ -4,6 +4,7 @@
 pub(crate) mod certificates;
 pub(crate) mod container_runtime;
 mod logs;
+mod network_policy;
 mod oci_runtime;
 pub(crate) mod pod_network;
 pub(crate) mod registration;
@@ -93,6 +94,8 @@ pub(crate) struct Args {
     service_cluster_ip_range: PerFamily<IpNet>,
     #[command(flatten)]
     network: pod_network::NetworkArgs,
+    #[command(flatten)]
+    network_policy: network_policy::NetworkPolicyArgs,
     /// Failure detection timeouts: fast, or upstream for the Kubernetes defaults.
     #[arg(long, default_value = "upstream")]
     profile: String,
@@ -223,7 +226,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                 true => Some(Arc::new(Ports(ports.clone()))),
                 false => None,
             };
-            tasks.push(agent(&args, &name, (peers, host_ports), &shutdown)?);
+            start_agent(&args, &name, (peers, host_ports), &shutdown, &mut tasks)?;
             if real {
                 tasks.push(proxy(&args, &name, (informers, ports), &shutdown));
             }
@@ -272,13 +275,14 @@ pub(crate) fn runtime_config(name: &str, root: &Path, run: &Path, cgroup: &str) 
     config
 }
 
-/// Starts the agent.
-fn agent(
+/// Starts the agent and its network policies.
+fn start_agent(
     args: &Args,
     name: &str,
     (peers, ports): (Option<Informers>, Option<Arc<dyn agent::HostPorts>>),
     shutdown: &Shutdown,
-) -> Result<JoinHandle<Result<()>>> {
+    tasks: &mut Vec<JoinHandle<Result<()>>>,
+) -> Result<()> {
     let client = Client::from_kubeconfig(&args.kubeconfig)
         .with_context(|| format!("kubeconfig {}", args.kubeconfig.display()))?;
     let mut runtime = runtime_config(name, &args.root_dir, &args.run_dir, &args.cgroup_parent);
@@ -324,12 +328,16 @@ fn agent(
     }
     config.network =
         (!simulated).then(|| args.network.config(args.cluster_cidr, args.service_cluster_ip_range));
+    let (root, is_built_in) = (&args.root_dir, !args.network.uses_cni());
+    let policies = || args.network_policy.start(&client, root, is_built_in, shutdown, tasks);
+    let policies = (!simulated).then(policies).transpose()?.flatten();
     let shutdown = shutdown.clone();
-    Ok(stdx::task::spawn("agent", async move {
-        let links = agent::Links { peers, ports, policies: None };
+    tasks.push(stdx::task::spawn("agent", async move {
+        let links = agent::Links { peers, ports, policies };
         let agent = Box::pin(agent::run(config, client, links, runtime, shutdown));
         agent.await.context("agent stopped")
-    }))
+    }));
+    Ok(())
 }
 
 /// Passes host ports from the agent to the service proxy, which don't know each other.

@@ -17,6 +17,7 @@ const PASSED_ON: &[&str] = &[
     "oci-runtime",
     "runtime-handler",
     "seccomp-default",
+    "network-policy",
 ];
 
 /// The flags that were given, as text.

@@ -110,6 +110,7 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     }
     cleanup::remove_empty_cgroups(node::CGROUP);
     network::clear().await.context("removing the Pod network")?;
+    policy::cleanup().context("removing the nftables rules of network policies")?;
     proxy::cleanup(proxy::TABLE).context("removing the nftables rules of Services")?;
     kept.retain(|path| path.symlink_metadata().is_ok());
     let logs = Path::new(NODE_DIR).join("logs");

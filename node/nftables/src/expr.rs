@@ -10,7 +10,7 @@ use stdx::{HasFamily, IpFamily};
 
 /// One of sixteen 4-byte registers. Longer values use several consecutive ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Register(pub(crate) u32);
+pub struct Register(pub u32);
 
 impl Register {
     /// Register of the next field of a key, if this one has a field of this type.
@@ -276,6 +276,28 @@ impl Expressions {
         self.add("numgen", |m| {
             m.u32(1, to.number()).u32(2, modulus).u32(3, 1).u32(4, offset);
         })
+    }
+
+    /// Continues only if the route to the source does not lead through the interface that the packet came from.
+    pub fn no_reverse_path(self, scratch: Register) -> Self {
+        const NFT_FIB_RESULT_OIF: u32 = 1;
+        const SADDR_IIF_PRESENT: u32 = 1 | 1 << 3 | 1 << 5;
+        let loaded = self.add("fib", |m| {
+            m.u32(1, scratch.number()).u32(2, NFT_FIB_RESULT_OIF).u32(3, SADDR_IIF_PRESENT);
+        });
+        loaded.equal(scratch, &[0])
+    }
+
+    /// Continues only for neighbour solicitations and advertisements that no router has forwarded. For `inet` tables.
+    pub fn neighbour_discovery(self, scratch: Register) -> Self {
+        let icmp =
+            self.family(scratch, IpFamily::V6).meta(scratch, Meta::Protocol).equal(scratch, &[58]);
+        let typed = icmp.payload(scratch, NFT_PAYLOAD_TRANSPORT_HEADER, 0, 1).between(
+            scratch,
+            &[135],
+            &[136],
+        );
+        typed.payload(scratch, NFT_PAYLOAD_NETWORK_HEADER, 7, 1).equal(scratch, &[255])
     }
 
     /// Continues only if the destination is an address of this host.
