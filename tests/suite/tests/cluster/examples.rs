@@ -14,6 +14,7 @@ use crate::CLUSTER;
 /// Manifests in the order of their use, each with the arguments of a kubectl that succeeds once it works.
 const MANIFESTS: &[(&str, &str)] = &[
     ("web.yaml", "rollout status deployment/web"),
+    ("network-policy.yaml", "get networkpolicy web"),
     ("postgres.yaml", "rollout status statefulset/postgres"),
     (
         "custom-resource/definition.yaml",

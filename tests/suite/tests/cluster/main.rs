@@ -21,6 +21,7 @@ mod installation;
 mod ip_families;
 mod linearizable;
 mod metrics_addon;
+mod network_policies;
 mod nodes;
 mod persistent_volumes;
 mod pods;
