@@ -29,6 +29,11 @@ pub(crate) async fn prepare(config: &Config) -> Result<(), Error> {
         }
     }
     if config.uses_plugins {
+        if !Path::new("/proc/sys/net/bridge").exists() {
+            tracing::warn!(
+                "module br_netfilter is not loaded: a CNI network with a bridge needs it for Services and policies"
+            );
+        }
         // Else packets within a bridge bypass the rules of Services and policies.
         set_sysctl_if_supported("bridge/bridge-nf-call-iptables", "1")?;
         set_sysctl_if_supported("bridge/bridge-nf-call-ip6tables", "1")?;

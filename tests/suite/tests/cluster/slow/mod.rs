@@ -5,3 +5,4 @@ mod docker;
 mod machine_maintenance;
 mod machines;
 mod node_pressure;
+mod pod_network;
