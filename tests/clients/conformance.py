@@ -36,6 +36,10 @@ SUITES = {
     "conformance": Suite("Conformance"),
     "failover": Suite("Conformance", kills_masters=True),
     "node": Suite("NodeConformance && !Conformance"),
+    "policy": Suite(
+        "!(Feature: containsAny SCTPConnectivity)",
+        files=("netpol/network_policy.go", "netpol/network_policy_api.go"),
+    ),
     "dual-stack": Suite(
         "!(Feature: containsAny SCTPConnectivity)",
         files=("network/dual_stack.go", "network/service_cidrs.go"),
