@@ -41,6 +41,7 @@ PROGRAMS = {
     'ingress': 'the Ingress example: Traefik behind a load balancer',
     'gatekeeper': 'Gatekeeper: a policy for Pods',
     'opa': 'Open Policy Agent as an admission webhook',
+    'external_cloud': "upstream's cloud controller manager for AWS, against an emulator",
     'debian': 'the package on a bare Debian with its systemd',
     'vm': 'the package in a virtual machine: cgroup v2, AppArmor and a reboot',
     'conformance': "Kubernetes' conformance tests",
