@@ -2,6 +2,7 @@
 //! everywhere and work while they hold their leader Lease.
 
 mod certificates;
+mod manifests;
 
 use anyhow::{Context, Result, bail};
 use client::{Client, Informers, election};
@@ -48,6 +49,8 @@ pub(crate) struct Args {
     )]
     components: Vec<String>,
     #[command(flatten)]
+    manifests: manifests::ManifestFlags,
+    #[command(flatten)]
     cloud: CloudFlags,
 }
 
@@ -76,6 +79,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         let (name, services) = (&args.store.name, args.api.service_cluster_ip_range);
         let config = crate::controllers::configuration(flags, name, &args.api.ca_file(), services)?;
         tasks.push(replica.controllers(config, informers.clone(), elected.clone()));
+        let data_dir = args.store.data_dir.as_deref().unwrap_or(DATA_DIR.as_ref());
+        let client = replica.client("system:trireme-manifests", &["system:masters"]);
+        tasks.push(args.manifests.start(data_dir, name, client, elected.clone()));
     }
     if let Some(config) = cloud.filter(|_| wants("cloud-controller-manager")) {
         let election = election::Config::new(&config.lease, &args.store.name);

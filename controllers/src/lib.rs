@@ -33,6 +33,7 @@ mod bootstrap;
 mod certificates;
 mod core;
 mod gc;
+pub mod manifests;
 mod network;
 mod node;
 mod policy;

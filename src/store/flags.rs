@@ -26,7 +26,7 @@ pub(crate) struct StoreFlags {
     pub name: String,
     /// Data directory [default: NAME.etcd for trireme store, else /var/lib/trireme].
     #[arg(long, env = "ETCD_DATA_DIR", hide_default_value = true)]
-    data_dir: Option<PathBuf>,
+    pub data_dir: Option<PathBuf>,
     /// URLs to listen on for client traffic: http, https, unix or unixs.
     #[arg(
         long,

@@ -8,6 +8,7 @@
 
 mod cloud_controller_manager;
 mod dns;
+mod dns_custom;
 pub(crate) mod dns_spread;
 mod local_storage;
 pub(crate) mod metrics;
@@ -134,6 +135,7 @@ fn plan(mut object: Value, exists: bool, applied: Option<&str>) -> Option<Patch>
     if is_current {
         return None;
     }
+    dns_custom::add(&mut object);
     object["metadata"]["annotations"][APPLIED_ANNOTATION] = json!(hash);
     Some(Patch::Apply { manager: MANAGER.into(), force: true, object })
 }

@@ -100,7 +100,7 @@ fn errors_contain_line_and_cause() {
         (". {\n acl {\n allow net\n }\n}", 3, "net SOURCES"),
         (". {\n template IN A {\n answer \"{{ .Nam }}\"\n }\n}", 3, "unsupported expression"),
         (". {\n template IN A {\n answer \"{{ if .Name }}\"\n }\n}", 3, "missing {{ end }}"),
-        (". {\n ready {\n  x\n }\n}", 3, "no options"),
+        (". {\n loop {\n  x\n }\n}", 3, "no options"),
     ];
     for (text, line, cause) in cases {
         let error = settings(text).err().expect(text);

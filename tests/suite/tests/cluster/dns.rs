@@ -282,6 +282,41 @@ mod slow {
     use super::*;
 
     #[tokio::test]
+    async fn custom_files_take_effect_and_an_invalid_one_stops_no_lookup() -> Result<()> {
+        require!(Containers, KUBECTL);
+        let options = Options { masters: 1, nodes: 1, ..Options::default() };
+        let mut cluster = Cluster::isolated(options.with_upstream_profile()).await?;
+        let ns = Namespace::create(&cluster, "custom").await?;
+        let web = BTreeSet::from([service(&ns, "web", json!({})).await?]);
+        start_client(&ns).await?;
+        let system = Namespace::existing(&cluster, "kube-system")?;
+        let kubectl =
+            async |line: &str| system.kubectl.stdout(&line.split(' ').collect::<Vec<_>>()).await;
+        let configure = async |text: &str| {
+            kubectl("delete configmap coredns-custom --ignore-not-found").await?;
+            let body =
+                json!({"metadata": {"name": "coredns-custom"}, "data": {"a.override": text}});
+            system.post("v1/configmaps", body).await
+        };
+        let resolves = async |name: &str| {
+            until(name, || async { resolve(&ns, name).await.is_ok_and(|found| found == web) })
+                .await;
+        };
+        configure("rewrite name").await?;
+        kubectl("delete pods -l k8s-app=kube-dns").await?;
+        resolves("web.custom.svc.cluster.local.").await;
+        until("the log names the line", || async {
+            let log = kubectl("logs -l k8s-app=kube-dns").await;
+            log.is_ok_and(|log| log.contains("a.override, line 1: rewrite"))
+        })
+        .await;
+        configure("rewrite name shop.test web.custom.svc.cluster.local").await?;
+        resolves("shop.test.").await;
+        kubectl("rollout status deployment coredns").await?;
+        cluster.stop().await
+    }
+
+    #[tokio::test]
     async fn dns_answers_and_stays_ready_without_masters() -> Result<()> {
         require!(Containers, KUBECTL);
         let mut cluster =
