@@ -138,6 +138,8 @@ pub(crate) struct Args {
     registration: registration::RegistrationArgs,
     #[command(flatten)]
     shutdown: shutdown::ShutdownArgs,
+    #[command(flatten)]
+    service_proxy: crate::proxy::flags::ProxyArgs,
     /// Run all simulated nodes of the dev cluster in this directory.
     #[arg(long, hide = true, value_name = "DIR")]
     fleet: Option<PathBuf>,
@@ -345,26 +347,23 @@ struct Ports(proxy::HostPorts);
 
 impl agent::HostPorts for Ports {
     fn set(&self, uid: &str, ports: Vec<agent::HostPort>) {
-        let ports = ports.into_iter().filter_map(|port| {
-            Some(proxy::HostPort {
-                host_ip: ipv4(PerFamily::from(port.host_ip))?,
-                protocol: port.protocol,
-                host_port: port.host_port,
-                pod_ip: ipv4(PerFamily::from(port.pod_ip))?,
-                container_port: port.container_port,
-            })
+        let ports = ports.into_iter().map(|port| proxy::HostPort {
+            host_ip: port.host_ip,
+            protocol: port.protocol,
+            host_port: port.host_port,
+            pod_ip: port.pod_ip,
+            container_port: port.container_port,
         });
         self.0.set(uid, ports.collect());
+    }
+
+    fn set_addresses(&self, uid: &str, addresses: &[IpAddr]) {
+        self.0.set_addresses(uid, addresses);
     }
 
     fn complete(&self) {
         self.0.complete();
     }
-}
-
-/// The value for the service proxy, which knows only IPv4.
-fn ipv4<T: stdx::HasFamily + ToString, V4: std::str::FromStr>(all: PerFamily<T>) -> Option<V4> {
-    all.get(stdx::IpFamily::V4)?.to_string().parse().ok()
 }
 
 /// Starts the service proxy.
@@ -374,15 +373,13 @@ fn proxy(
     (informers, ports): (Informers, proxy::HostPorts),
     shutdown: &Shutdown,
 ) -> JoinHandle<Result<()>> {
-    let address: Ipv4Addr = ipv4(args.addresses()).unwrap_or(Ipv4Addr::LOCALHOST);
-    let pods: ipnet::Ipv4Net = ipv4(args.cluster_cidr).unwrap_or_default();
-    let config = proxy::Config {
-        // A range that overlaps the node's network, such as the default one, must not cut it off.
-        service_cidr: ipv4(args.service_cluster_ip_range)
-            .filter(|range: &ipnet::Ipv4Net| !range.contains(&address)),
+    let config = args.service_proxy.apply(proxy::Config {
+        service_cidr: Some(args.service_cluster_ip_range),
         state_file: Some(args.root_dir.join("proxy-rules.json")),
-        ..proxy::Config::new(name, address, pods)
-    };
+        services: args.network.has_service_proxy,
+        pod_network: args.network.carries_pod_traffic(),
+        ..proxy::Config::new(name, args.addresses(), args.cluster_cidr)
+    });
     let shutdown = shutdown.clone();
     stdx::task::spawn("proxy", async move {
         proxy::run(config, informers, ports, shutdown).await.context("service proxy stopped")

@@ -6,72 +6,103 @@
 //! * A TCP or SCTP connection that was established is kept: its endpoint may be terminating gracefully.
 //! * An attempt to connect that got no reply is tracked for two minutes. It is deleted, because retransmissions, and
 //!   later connections that happen to get the same source port, would fail although the Service has endpoints.
+//! * A flow that began before its frontend existed has no endpoint, and is treated alike.
+//! * When a pod of this node loses its address, all its flows are deleted.
 
-use crate::Error;
-use crate::nft::{Flow, Flows, Netfilter};
-use crate::plan::{Action, Backend, Frontend, Owner, Protocol, Rules};
-use crate::table::{Changes, Key};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use crate::plan::{self, Backend, Frontend, Protocol};
+use crate::table::{Changes, Entry, Key, Scope, Table};
+use crate::{Error, metrics};
+use nftables::{Flow, Flows, Netfilter};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use stdx::{HasFamily, IpFamily};
 
-/// Current endpoints by frontend.
-type Endpoints = BTreeMap<Frontend, BTreeSet<Backend>>;
+/// Frontends that may have stale flows.
+#[derive(Default)]
+pub(crate) struct StaleFlows {
+    frontends: BTreeSet<Frontend>,
+}
 
-/// Deletes the flows to changed Services that have no valid endpoint. Their next packets select a new one.
-pub(crate) fn delete_stale_flows(
-    netfilter: &mut Netfilter,
-    rules: &BTreeMap<Owner, Rules>,
-    changes: &Changes,
-    is_new_table: bool,
-) -> Result<(), Error> {
-    if changes.is_empty() && !is_new_table {
-        return Ok(());
-    }
-    let mut endpoints = endpoints_of(rules, changes);
-    // Listing flows walks the kernel's whole table, and an added endpoint makes no connection stale.
-    if changes.delete.is_empty() && !is_new_table {
-        endpoints.retain(|frontend, _| frontend.protocol == Protocol::Udp);
-    }
-    let protocols: BTreeSet<Protocol> = endpoints.keys().map(|one| one.protocol).collect();
-    for protocol in protocols {
-        let which = if protocol == Protocol::Udp { Flows::All } else { Flows::Unreplied };
-        for flow in netfilter.flows(protocol as u8, which)? {
-            if is_stale(&flow, protocol, &endpoints) {
-                netfilter.delete_flow(&flow)?;
+impl StaleFlows {
+    /// Notes the changes that can make a flow stale; listing flows walks the kernel's whole table.
+    pub(crate) fn note(&mut self, table: &Table, changes: &Changes) {
+        for (key, before) in changes {
+            let Key::Frontend(_, frontend) = key else { continue };
+            let after = table.get(*key).map(Entry::slots).unwrap_or_default();
+            // Added endpoints take the slots after the existing ones.
+            if before.as_ref().is_none_or(|before| !after.starts_with(before.slots())) {
+                self.frontends.insert(*frontend);
             }
         }
     }
-    Ok(())
-}
 
-/// Endpoints of the changed Services; none for a deleted frontend.
-fn endpoints_of(rules: &BTreeMap<Owner, Rules>, changes: &Changes) -> Endpoints {
-    let deleted = changes.delete.iter().filter_map(Key::as_frontend);
-    let mut endpoints: Endpoints = deleted.map(|frontend| (frontend, BTreeSet::new())).collect();
-    for rules in rules.values() {
-        for ((_, frontend), action) in &rules.frontends {
-            let backends = endpoints.entry(*frontend).or_default();
-            if let Action::Balance(group, _) = action {
-                backends.extend(rules.groups.get(group).into_iter().flatten());
+    /// Deletes the stale flows and those of released addresses. After an error, the next
+    /// call checks the frontends again, but not the addresses, which may be in use by then.
+    pub(crate) fn delete(
+        &mut self,
+        netfilter: &mut Netfilter,
+        table: &Table,
+        released: &BTreeSet<IpAddr>,
+    ) -> Result<(), Error> {
+        let has_node_ports = self.frontends.iter().any(|one| one.address.is_unspecified());
+        let local = if has_node_ports { local_addresses()? } else { BTreeSet::new() };
+        for family in IpFamily::BOTH {
+            let frontends = || self.frontends.iter().filter(|one| one.address.family() == family);
+            let needs_all = frontends().any(|one| one.protocol == Protocol::Udp)
+                || released.iter().any(|ip| ip.family() == family);
+            if !needs_all && frontends().next().is_none() {
+                continue;
+            }
+            for flow in
+                netfilter.flows(family, if needs_all { Flows::All } else { Flows::Unreplied })?
+            {
+                let is_orphan =
+                    released.contains(&flow.source.0) || released.contains(&flow.reply_source.0);
+                if is_orphan || self.is_stale(&flow, table, &local) {
+                    netfilter.delete_flow(&flow)?;
+                    metrics::record_deleted_flow(family);
+                }
             }
         }
+        self.frontends.clear();
+        Ok(())
     }
-    endpoints
+
+    /// Whether a flow to one of the frontends goes to another place than a new one could.
+    fn is_stale(&self, flow: &Flow, table: &Table, local: &BTreeSet<IpAddr>) -> bool {
+        let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
+        let protocol = protocols.into_iter().find(|one| *one as u8 == flow.protocol);
+        let Some(protocol) = protocol.filter(|one| *one == Protocol::Udp || !flow.has_reply) else {
+            return false;
+        };
+        let (address, port) = flow.destination;
+        let any = local.contains(&address).then(|| plan::unspecified(address.family()));
+        let frontends =
+            [address].into_iter().chain(any).map(|address| Frontend { address, protocol, port });
+        if !frontends.clone().any(|one| self.frontends.contains(&one)) {
+            return false;
+        }
+        let keys = frontends.flat_map(|one| Scope::ALL.map(|scope| Key::Frontend(scope, one)));
+        let mut entries = keys.filter_map(|key| table.get(key)).peekable();
+        if entries.peek().is_none() {
+            return flow.destination != flow.reply_source;
+        }
+        let (address, port) = flow.reply_source;
+        !entries.any(|entry| entry.slots().contains(&Backend { address, port }))
+    }
 }
 
-/// Whether a flow to one of the frontends has an endpoint that does not exist.
-fn is_stale(flow: &Flow, protocol: Protocol, endpoints: &Endpoints) -> bool {
-    let frontend = |address| Frontend { address, protocol, port: flow.destination.1 };
-    let (address, port) = flow.reply_source;
-    let backend = Backend { address, port };
-    if let Some(backends) = endpoints.get(&frontend(flow.destination.0)) {
-        return !backends.contains(&backend);
-    }
-    // A node port can have any address of the node. A flow that was not redirected may belong to
-    // another server.
-    let is_redirected = flow.destination != flow.reply_source;
-    let backends = endpoints.get(&frontend(Ipv4Addr::UNSPECIFIED)).filter(|_| is_redirected);
-    backends.is_some_and(|backends| !backends.contains(&backend))
+/// Addresses of the node, except loopback.
+fn local_addresses() -> Result<BTreeSet<IpAddr>, Error> {
+    let interfaces = nix::ifaddrs::getifaddrs().map_err(|errno| Error::Netlink {
+        action: "list the node's addresses".into(),
+        source: errno.into(),
+    })?;
+    let addresses = interfaces.filter_map(|one| one.address).filter_map(|address| {
+        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
+    });
+    Ok(addresses.filter(|address| !address.is_loopback()).collect())
 }
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
-//! The nftables table of one node: applies changes of Services and commits them.
+//! The nftables tables of one node: applies changes of Services and commits them.
 
-use crate::conntrack_cleanup::delete_stale_flows;
-use crate::firewall;
-use crate::layout::{self, BalancingChain, REJECT_CHAIN};
-use crate::nft::{Batch, Element, Monitor, Netfilter, Value, Verdict};
+use crate::conntrack_cleanup::StaleFlows;
+use crate::layout::{Layout, balancing::BalancingChain, loopback};
 use crate::plan::{Owner, Rules};
-use crate::table::{Changes, ElementValue, Key, Table};
-use crate::{Config, Error};
-use std::collections::{BTreeMap, HashSet};
+use crate::table::{Changes, Table};
+use crate::update::Update;
+use crate::{Config, Error, firewall, metrics};
+use nftables::{Batch, Monitor, Netfilter};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Instant;
+use stdx::IpFamily;
 
 pub(crate) struct Dataplane {
     config: Config,
@@ -15,20 +18,22 @@ pub(crate) struct Dataplane {
     table: Table,
     /// Load-balancing chains in the kernel. They are never deleted, because there is only one for
     /// each combination of options.
-    chains: HashSet<BalancingChain>,
+    chains: BTreeMap<IpFamily, BTreeSet<BalancingChain>>,
+    stale_flows: StaleFlows,
     /// Whether the kernel's table may differ from `table`. It is then replaced.
     is_outdated: bool,
     /// Whether the kernel's table is still that of an earlier process. The audit leaves it alone,
     /// as it may be newer than `table`.
     is_inherited: bool,
     firewall_failures: stdx::FailureLog,
+    flow_failures: stdx::FailureLog,
 }
 
 impl Dataplane {
     /// Starts without Services. The first commit replaces an existing table.
     pub(crate) fn open(config: Config) -> Result<Self, Error> {
         let netfilter = Netfilter::open()?;
-        let (table, chains) = (Table::default(), HashSet::new());
+        let (table, chains) = (Table::default(), BTreeMap::new());
         let firewall_failures = stdx::FailureLog::new("opening of the host's firewall for pods");
         Ok(Self {
             config,
@@ -38,6 +43,8 @@ impl Dataplane {
             is_outdated: true,
             is_inherited: false,
             firewall_failures,
+            stale_flows: StaleFlows::default(),
+            flow_failures: stdx::FailureLog::new("deletion of flows to former endpoints"),
         })
     }
 
@@ -46,12 +53,12 @@ impl Dataplane {
         for (owner, rules) in rules {
             self.table.set(owner, rules, &mut Changes::default());
         }
-        self.is_inherited = self.netfilter.has_table(&self.config.table)?;
+        self.is_inherited = self.has_tables()?;
         Ok(())
     }
 
     pub(crate) fn monitor(&self) -> Result<Monitor, Error> {
-        Monitor::open(&self.netfilter, &self.config.table)
+        Ok(Monitor::open(&self.netfilter, &self.config.table)?)
     }
 
     /// Makes the next commit or audit replace the table, because another program has changed it.
@@ -78,41 +85,65 @@ impl Dataplane {
         for (owner, rules) in rules {
             self.table.set(owner, rules, &mut changes);
         }
-        let mut batch = Batch::new(&self.config.table);
-        let mut new_chains = HashSet::new();
-        if self.is_outdated {
-            layout::create_table(&mut batch, &self.config);
-            let all: BTreeMap<Key, ElementValue> = self.table.elements().collect();
-            self.chains.clear();
-            self.add_elements(&mut batch, &mut new_chains, &all);
-        } else if !changes.is_empty() {
-            let deleted = changes.delete.iter().map(|key| (*key, Value::None));
-            for (set, elements) in by_set(deleted) {
-                batch.delete(set, &elements);
-            }
-            self.add_elements(&mut batch, &mut new_chains, &changes.add);
-        }
+        self.stale_flows.note(&self.table, &changes);
         let is_new_table = self.is_outdated;
-        let committed = self.netfilter.commit(batch);
+        if is_new_table {
+            changes = self.table.all();
+            // Flows that began without the table are stale, whatever their Service.
+            self.stale_flows.note(&self.table, &changes);
+            self.chains.clear();
+        }
+        let committed = self.commit(&changes);
         (self.is_outdated, self.is_inherited) = (committed.is_err(), false);
         committed?;
         if is_new_table {
-            self.add_loopback_chains();
-            self.open_firewall();
+            self.prepare_host();
         }
-        self.chains.extend(new_chains);
-        let deleted = delete_stale_flows(&mut self.netfilter, rules, &changes, is_new_table);
-        if let Err(error) = deleted {
-            let error = stdx::chain(&error);
-            tracing::warn!(error, "failed to delete flows to endpoints that no longer exist");
-        }
+        self.delete_stale_flows(&BTreeSet::new());
         Ok(())
+    }
+
+    /// Commits a transaction for each family, also if that of the other one fails.
+    fn commit(&mut self, changes: &Changes) -> Result<(), Error> {
+        let mut result = Ok(());
+        for layout in Layout::all(&self.config) {
+            let (began, mut batch) = (Instant::now(), layout.batch());
+            if self.is_outdated {
+                layout.create_table(&mut batch);
+            }
+            let chains = self.chains.entry(layout.family).or_default();
+            Update::new(layout, &self.table, changes).write(&mut batch, layout, chains);
+            let committed = self.netfilter.commit(batch);
+            metrics::record_update(layout.family, began.elapsed(), committed.is_ok());
+            result = result.and(committed);
+        }
+        for family in IpFamily::BOTH {
+            if self.is_outdated && self.config.cluster_cidr.get(family).is_none() {
+                delete_table(&mut self.netfilter, family, &self.config.table)?;
+            }
+        }
+        Ok(result?)
+    }
+
+    /// Deletes the flows to former endpoints, and those of addresses that pods have released.
+    pub(crate) fn delete_stale_flows(&mut self, released: &BTreeSet<IpAddr>) {
+        let deleted = self.stale_flows.delete(&mut self.netfilter, &self.table, released);
+        self.flow_failures.record(&deleted);
+    }
+
+    fn has_tables(&mut self) -> Result<bool, Error> {
+        for family in self.config.cluster_cidr.families() {
+            if !self.netfilter.has_table(family.into(), &self.config.table)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Replaces the table if it was deleted, for example because another program has flushed the
     /// rule set.
     pub(crate) fn audit(&mut self) -> Result<(), Error> {
-        if !self.netfilter.has_table(&self.config.table)? {
+        if !self.has_tables()? {
             self.invalidate();
         }
         if !self.is_trusted() {
@@ -123,12 +154,18 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Uses a transaction of its own, so that Services work on a kernel that rejects these rules.
-    fn add_loopback_chains(&mut self) {
-        let mut batch = Batch::new(&self.config.table);
-        layout::loopback::add_chains(&mut batch, &self.config);
-        if let Err(error) = self.netfilter.commit(batch) {
-            tracing::warn!(error = stdx::chain(&error), "host ports are closed on 127.0.0.1");
+    /// Completes new tables with the steps whose failure must not stop Services.
+    fn prepare_host(&mut self) {
+        for layout in Layout::all(&self.config) {
+            let mut batch = layout.batch();
+            loopback::add_chains(&mut batch, layout);
+            if let Err(error) = self.netfilter.commit(batch) {
+                tracing::warn!(error = stdx::chain(&error), "host ports are closed on 127.0.0.1");
+            }
+        }
+        self.open_firewall();
+        if self.config.services {
+            self.config.conntrack.apply();
         }
     }
 
@@ -138,51 +175,21 @@ impl Dataplane {
         self.firewall_failures.record(&opened);
     }
 
-    /// Number of Services and pods with rules.
-    pub(crate) fn owner_count(&self) -> usize {
-        self.table.owner_count()
-    }
-
-    /// Adds elements, after the chains that they refer to.
-    fn add_elements(
-        &self,
-        batch: &mut Batch,
-        new_chains: &mut HashSet<BalancingChain>,
-        elements: &BTreeMap<Key, ElementValue>,
-    ) {
-        for value in elements.values() {
-            if let ElementValue::Balance(chain) = value
-                && !self.chains.contains(chain)
-                && new_chains.insert(*chain)
-            {
-                chain.create(batch, &self.config);
-            }
-        }
-        let elements = elements.iter().map(|(key, value)| (*key, to_kernel(value)));
-        for (set, elements) in by_set(elements) {
-            batch.add(set, &elements);
-        }
+    /// Number of Services with rules.
+    pub(crate) fn service_count(&self) -> usize {
+        self.table.service_count()
     }
 }
 
-/// Groups elements by set.
-fn by_set(elements: impl Iterator<Item = (Key, Value)>) -> BTreeMap<&'static str, Vec<Element>> {
-    let mut sets: BTreeMap<&'static str, Vec<Element>> = BTreeMap::new();
-    for (key, value) in elements {
-        let element = Element { key: key.bytes().to_vec(), value };
-        sets.entry(key.set.name()).or_default().push(element);
+/// Deletes a table if it exists.
+pub(crate) fn delete_table(
+    netfilter: &mut Netfilter,
+    family: IpFamily,
+    name: &str,
+) -> Result<(), Error> {
+    let mut batch = Batch::new(family.into(), name);
+    if netfilter.has_table(family.into(), name)? {
+        batch.delete_table();
     }
-    sets
-}
-
-/// Value of an element in the kernel's format.
-fn to_kernel(value: &ElementValue) -> Value {
-    match value {
-        ElementValue::None => Value::None,
-        ElementValue::Group(id) => Value::Bytes(id.to_ne_bytes().to_vec()),
-        ElementValue::Endpoint(backend) => Value::Bytes(ElementValue::endpoint(*backend)),
-        ElementValue::Balance(chain) => Value::Verdict(Verdict::Goto(chain.name())),
-        ElementValue::Reject => Value::Verdict(Verdict::Goto(REJECT_CHAIN.to_owned())),
-        ElementValue::Drop => Value::Verdict(Verdict::Drop),
-    }
+    Ok(netfilter.commit(batch)?)
 }

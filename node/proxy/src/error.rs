@@ -15,3 +15,9 @@ pub enum Error {
     #[error("service proxy: netlink task panicked")]
     Task,
 }
+
+impl From<nftables::Error> for Error {
+    fn from(error: nftables::Error) -> Self {
+        Self::Netlink { action: error.action, source: error.source }
+    }
+}

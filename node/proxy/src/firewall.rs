@@ -1,113 +1,93 @@
-//! Accepts packets of pods in host firewalls that drop forwarded packets.
+//! Accepts packets of pods in host firewalls that refuse forwarded packets.
 //!
-//! Docker, for example, sets the policy of iptables' FORWARD chain to DROP when it enables IP
-//! forwarding. A packet must be accepted by every table, so rules in the proxy's own table can't
-//! help. The rules are appended to the chain that drops the packets, after all rules of the host.
+//! Docker, for example, sets the policy of iptables' FORWARD chain to DROP, and firewalld ends its
+//! chain in a reject. A packet must be accepted by every table, so rules in the proxy's own table
+//! can't help. The rules are added to the firewall's base chain, as late as possible: before the
+//! first rule that no packet gets past, else at the end.
+
+mod legacy;
 
 use crate::Error;
-use crate::nft::{Batch, Chain, Expressions, Meta, Netfilter, Register, Verdict};
-use ipnet::Ipv4Net;
-use std::io::ErrorKind::NotFound;
-use std::process::Command;
+use ipnet::IpNet;
+use nftables::{Batch, Chain, Expressions, Family, Hook, Netfilter, Register, Rule, Verdict};
+use stdx::{HasFamily, PerFamily};
 
 /// Comment prefix that identifies the proxy's rules.
 const COMMENT_PREFIX: &str = "trireme pods";
-/// Lists the tables of legacy iptables, which does not use nf_tables.
-const LEGACY_TABLES: &str = "/proc/thread-self/net/ip_tables_names";
-/// Programs for these tables, by preference: `iptables` may use nf_tables instead.
-const LEGACY_PROGRAMS: [&str; 2] = ["iptables-legacy", "iptables"];
 /// Register for intermediate values.
 const SCRATCH: Register = Register(0);
 
-#[derive(Clone, Copy)]
-enum Direction {
-    FromPods,
-    ToPods,
+/// Adds rules for packets from and to pods to every chain that refuses forwarded packets by
+/// default. A chain that can't be changed does not keep the others closed.
+pub(crate) fn open(netfilter: &mut Netfilter, ranges: PerFamily<IpNet>) -> Result<(), Error> {
+    let chains = netfilter.filter_chains(Hook::Forward)?;
+    let mut result = Ok(());
+    for pods in ranges.iter() {
+        result = result.and(legacy::open(pods, COMMENT_PREFIX));
+        for chain in chains.iter().filter(|chain| chain.family.covers(pods.family())) {
+            result = result.and(open_chain(netfilter, chain, pods));
+        }
+    }
+    result
 }
 
-/// Adds rules for packets from and to pods to every chain that drops forwarded packets by default.
-/// Existing rules are kept.
-pub(crate) fn open(netfilter: &mut Netfilter, pods: Ipv4Net) -> Result<(), Error> {
-    let legacy = accept_in_legacy_iptables(pods);
+fn open_chain(netfilter: &mut Netfilter, chain: &Chain, pods: IpNet) -> Result<(), Error> {
     let comment = format!("{COMMENT_PREFIX} {pods}");
-    for chain in netfilter.forward_chains()?.into_iter().filter(|chain| chain.drops_by_default) {
-        let rules = netfilter.commented_rules(&chain)?;
-        if rules.iter().any(|rule| rule.comment == comment) {
-            continue;
-        }
-        let mut batch = Batch::of_family(&chain.table, chain.family);
-        for direction in [Direction::FromPods, Direction::ToPods] {
-            batch.commented_rule(&chain.name, &accept(&chain, pods, direction), &comment);
-        }
-        netfilter.commit(batch)?;
-        let (table, chain) = (chain.table, chain.name);
-        tracing::info!(table, chain, %pods, "opened the host's firewall for pods");
+    let rules = netfilter.rules(chain)?;
+    let end = first_refusal(netfilter, chain, &rules)?;
+    let mut reached = rules.iter().take_while(|rule| Some(rule.handle) != end);
+    if (end.is_none() && !chain.drops_by_default) || reached.any(|rule| rule.comment == comment) {
+        return Ok(());
     }
-    legacy
+    let mut batch = Batch::new(chain.family, &chain.table);
+    for unreached in rules.iter().filter(|rule| rule.comment == comment) {
+        batch.delete_rule(&chain.name, unreached.handle);
+    }
+    let packets = || match chain.family {
+        Family::Inet => Expressions::new().family(SCRATCH, pods.family()),
+        Family::Ip | Family::Ip6 => Expressions::new(),
+    };
+    for rule in
+        [packets().source_in(SCRATCH, pods, true), packets().destination_in(SCRATCH, pods, true)]
+    {
+        batch.insert_rule(&chain.name, end, &rule.verdict(&Verdict::Accept), &comment);
+    }
+    netfilter.commit(batch)?;
+    tracing::info!(table = chain.table, chain = chain.name, %pods, "opened the host's firewall for pods");
+    Ok(())
+}
+
+/// Handle of the first rule that refuses all packets, itself or at the end of the chain to which it
+/// passes them. The kernel allows no loops of chains.
+fn first_refusal(
+    netfilter: &mut Netfilter,
+    chain: &Chain,
+    rules: &[Rule],
+) -> Result<Option<u64>, Error> {
+    for rule in rules {
+        let mut refuses = rule.refuses_all;
+        if let Some(name) = &rule.continues_in {
+            let next = Chain { name: name.clone(), ..chain.clone() };
+            let rules = netfilter.rules(&next)?;
+            refuses = first_refusal(netfilter, &next, &rules)?.is_some();
+        }
+        if refuses {
+            return Ok(Some(rule.handle));
+        }
+    }
+    Ok(None)
 }
 
 /// Deletes the rules, except those in legacy iptables.
 pub(crate) fn close(netfilter: &mut Netfilter) -> Result<(), Error> {
-    for chain in netfilter.forward_chains()? {
-        let mut batch = Batch::of_family(&chain.table, chain.family);
-        for rule in netfilter.commented_rules(&chain)? {
+    for chain in netfilter.filter_chains(Hook::Forward)? {
+        let mut batch = Batch::new(chain.family, &chain.table);
+        for rule in netfilter.rules(&chain)? {
             if rule.comment.starts_with(COMMENT_PREFIX) {
                 batch.delete_rule(&chain.name, rule.handle);
             }
         }
         netfilter.commit(batch)?;
-    }
-    Ok(())
-}
-
-/// A rule that accepts packets from pods, or to them.
-fn accept(chain: &Chain, pods: Ipv4Net, direction: Direction) -> Expressions {
-    let mut rule = Expressions::new();
-    if chain.family == Chain::NFPROTO_INET {
-        // IPv6 packets have other data at these offsets.
-        rule = rule.meta(SCRATCH, Meta::Family).equal(SCRATCH, &[Chain::NFPROTO_IPV4]);
-    }
-    let rule = match direction {
-        Direction::FromPods => rule.source(SCRATCH),
-        Direction::ToPods => rule.destination(SCRATCH),
-    };
-    let rule = rule.mask(SCRATCH, pods.netmask()).equal(SCRATCH, &pods.network().octets());
-    rule.verdict(&Verdict::Accept)
-}
-
-/// Adds the rules to legacy iptables, with its own program.
-fn accept_in_legacy_iptables(pods: Ipv4Net) -> Result<(), Error> {
-    let tables = std::fs::read_to_string(LEGACY_TABLES).unwrap_or_default();
-    if !tables.lines().any(|table| table == "filter") {
-        return Ok(());
-    }
-    let failed = |source| Error::Netlink {
-        action: "accept pods in the FORWARD chain of iptables".into(),
-        source,
-    };
-    let pods = pods.to_string();
-    let run = |command: &str, address_option: &str| {
-        let args =
-            ["-w", "-t", "filter", command, "FORWARD", address_option, &pods, "-j", "ACCEPT"];
-        let mut outputs = LEGACY_PROGRAMS.iter().map(|program| {
-            Command::new(program)
-                .args(args)
-                .args(["-m", "comment", "--comment", COMMENT_PREFIX])
-                .output()
-        });
-        outputs.find(|output| !matches!(output, Err(error) if error.kind() == NotFound))
-    };
-    for option in ["-s", "-d"] {
-        let missing = || failed(std::io::Error::new(NotFound, "iptables is not installed"));
-        let checked = run("-C", option).ok_or_else(missing)?.map_err(failed)?;
-        if checked.status.success() {
-            continue;
-        }
-        let added = run("-A", option).ok_or_else(missing)?.map_err(failed)?;
-        if !added.status.success() {
-            let text = String::from_utf8_lossy(&added.stderr).trim().to_owned();
-            return Err(failed(std::io::Error::other(text)));
-        }
     }
     Ok(())
 }

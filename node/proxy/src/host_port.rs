@@ -1,21 +1,21 @@
-//! Host ports of pods (`hostPort`). The agent reports them; they use the same maps as node ports.
+//! Host ports of pods (`hostPort`) and their addresses, as the agent reports them.
 
 use crate::plan::{Action, Backend, Clients, Frontend, Group, Masquerade, Owner, Protocol, Rules};
 use crate::sync::ChangeTracker;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// A port of the node that is forwarded to a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPort {
-    /// Address of the node; unspecified for all addresses.
-    pub host_ip: Ipv4Addr,
+    /// Address of the node in the family of `pod_ip`; unspecified for all addresses.
+    pub host_ip: IpAddr,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: String,
     pub host_port: u16,
-    pub pod_ip: Ipv4Addr,
+    pub pod_ip: IpAddr,
     pub container_port: u16,
 }
 
@@ -24,6 +24,8 @@ pub struct HostPort {
 pub struct HostPorts {
     /// By pod uid.
     ports: Arc<Mutex<BTreeMap<Arc<str>, Vec<HostPort>>>>,
+    /// By pod uid.
+    addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
     pub(crate) changes: Arc<ChangeTracker>,
 }
 
@@ -45,6 +47,25 @@ impl HostPorts {
         }
     }
 
+    /// Replaces the addresses of a pod that is not on the node's own network. All flows of an address
+    /// that it loses are deleted, so that they don't reach the next pod with that address.
+    pub fn set_addresses(&self, uid: &str, addresses: &[IpAddr]) {
+        let mut all = self.addresses.lock();
+        let before = all.remove(uid).unwrap_or_default();
+        if !addresses.is_empty() {
+            all.insert(uid.to_owned(), addresses.to_vec());
+        }
+        if before != addresses {
+            let is_free = |address: &IpAddr| !all.values().any(|used| used.contains(address));
+            self.changes.released.lock().extend(before.into_iter().filter(is_free));
+            self.changes.add(Owner::Pod(uid.into()));
+        }
+    }
+
+    pub(crate) fn addresses(&self, uid: &str) -> Vec<IpAddr> {
+        self.addresses.lock().get(uid).cloned().unwrap_or_default()
+    }
+
     /// Declares that the ports of all pods are set. Until then, those of an earlier process stay.
     pub fn complete(&self) {
         self.changes.pods_complete.notify_one();
@@ -60,12 +81,18 @@ impl HostPorts {
 /// masqueraded.
 fn rules(ports: &[HostPort]) -> Rules {
     let mut rules = Rules::default();
-    for port in ports {
+    // The kernel routes no packets between ::1 and a pod.
+    let is_possible = |port: &&HostPort| match port.host_ip {
+        IpAddr::V4(_) => port.pod_ip.is_ipv4(),
+        IpAddr::V6(ip) => port.pod_ip.is_ipv6() && !ip.is_loopback(),
+    };
+    for port in ports.iter().filter(is_possible) {
         let Some(protocol) = Protocol::parse(Some(&port.protocol)) else { continue };
         let name = format!("{}:{}", port.host_ip, port.host_port);
         let group = Group { port: name, protocol, local: true };
         let backend = Backend { address: port.pod_ip, port: port.container_port };
-        let loopback = port.host_ip.is_unspecified().then_some(Ipv4Addr::LOCALHOST);
+        let loopback =
+            (port.host_ip == Ipv4Addr::UNSPECIFIED).then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         for address in loopback.into_iter().chain([port.host_ip]) {
             let frontend = Frontend { address, protocol, port: port.host_port };
             let masquerade =

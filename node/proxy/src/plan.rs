@@ -2,29 +2,33 @@
 //! endpoints. Pure functions.
 //!
 //! A *frontend* is an address and port that clients connect to: a cluster IP, an external IP, a
-//! load balancer's IP, or a node port (with address 0.0.0.0, which stands for all addresses of the
+//! load balancer's IP, or a node port (with 0.0.0.0 or ::, which stands for all addresses of the
 //! node). A *group* contains the endpoints of one port, either all of them or only those on this
-//! node.
+//! node. A frontend uses those of its own IP family.
 //!
 //! With `externalTrafficPolicy: Local`, a frontend treats *internal* clients, which are pods and
 //! the node itself, differently: they may use all endpoints. Such a frontend has a second entry for
 //! them.
 
+use ipnet::IpNet;
 use k8s_openapi::api::{
-    core::v1::{Service, ServicePort, ServiceSpec},
+    core::v1::{PortStatus, Service, ServicePort, ServiceSpec},
     discovery::v1::{Endpoint, EndpointSlice},
 };
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
 };
+use stdx::{HasFamily, IpFamily};
 
 /// Label of Services that another proxy handles.
 const SERVICE_PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 /// Label of headless Services.
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
+/// Older form of `spec.loadBalancerSourceRanges`.
+const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 /// Default timeout of session affinity.
 const DEFAULT_AFFINITY_SECONDS: i32 = 10_800;
 
@@ -52,9 +56,17 @@ impl Protocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Frontend {
     /// The address; unspecified for a node port.
-    pub(crate) address: Ipv4Addr,
+    pub(crate) address: IpAddr,
     pub(crate) protocol: Protocol,
     pub(crate) port: u16,
+}
+
+/// The address that stands for all addresses of the node in a family.
+pub(crate) fn unspecified(family: IpFamily) -> IpAddr {
+    match family {
+        IpFamily::V4 => Ipv4Addr::UNSPECIFIED.into(),
+        IpFamily::V6 => Ipv6Addr::UNSPECIFIED.into(),
+    }
 }
 
 /// Clients to which an entry applies.
@@ -69,7 +81,7 @@ pub(crate) enum Clients {
 /// Address and port of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Backend {
-    pub(crate) address: Ipv4Addr,
+    pub(crate) address: IpAddr,
     pub(crate) port: u16,
 }
 
@@ -113,6 +125,16 @@ pub(crate) enum Owner {
     Service(Arc<str>),
     /// Uid of a pod with host ports.
     Pod(Arc<str>),
+    /// All ServiceCIDR objects.
+    ServiceCidrs,
+}
+
+/// The `healthCheckNodePort` of a Service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HealthCheck {
+    pub(crate) port: u16,
+    /// Number of ready endpoints on this node.
+    pub(crate) local_endpoints: usize,
 }
 
 /// Rules of one Service, or of a pod's host ports.
@@ -126,9 +148,22 @@ pub(crate) struct Rules {
     /// Session affinity in seconds.
     pub(crate) affinity: Option<u32>,
     /// Endpoints on this node, whose connections to themselves have to be masqueraded.
-    pub(crate) local_endpoints: BTreeSet<Ipv4Addr>,
+    pub(crate) local_endpoints: BTreeSet<IpAddr>,
     /// Cluster IPs, whose other ports are rejected.
-    pub(crate) cluster_ips: BTreeSet<Ipv4Addr>,
+    pub(crate) cluster_ips: BTreeSet<IpAddr>,
+    /// Frontends that accept only clients in `source_ranges`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) restricted: BTreeSet<Frontend>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty", with = "crate::ranges_as_text")]
+    pub(crate) source_ranges: BTreeSet<IpNet>,
+    /// Ranges whose unassigned addresses are dropped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty", with = "crate::ranges_as_text")]
+    pub(crate) service_ranges: BTreeSet<IpNet>,
+    /// Addresses of a pod outside the cluster's range, from the IPAM of another network.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) foreign_pods: BTreeSet<IpAddr>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) health_check: Option<HealthCheck>,
 }
 
 /// Node that rules are for.
@@ -152,7 +187,29 @@ pub(crate) fn service_rules(
     };
     rules.affinity = affinity(spec);
     rules.cluster_ips = cluster_ips(spec);
-    let external = external_addresses(service, spec);
+    rules.source_ranges = source_ranges(service, spec);
+    rules.health_check = health_check(spec, slices, place);
+    for family in IpFamily::BOTH {
+        if rules.cluster_ips.iter().any(|ip| ip.family() == family) {
+            add_frontends(&mut rules, family, service, spec, slices, place);
+        }
+    }
+    rules
+}
+
+/// Adds the frontends and endpoints of one family.
+fn add_frontends(
+    rules: &mut Rules,
+    family: IpFamily,
+    service: &Service,
+    spec: &ServiceSpec,
+    slices: &[Arc<EndpointSlice>],
+    place: Place<'_>,
+) {
+    // An unspecified address would be taken for a node port.
+    let is_usable = |ip: &&IpAddr| ip.family() == family && !ip.is_unspecified();
+    let given = spec.external_ips.iter().flatten().filter_map(|ip| ip.parse().ok());
+    let given: Vec<IpAddr> = given.collect();
     let local_only = |policy: &Option<String>| policy.as_deref() == Some("Local");
     for port in spec.ports.iter().flatten() {
         let (Some(protocol), Some(number)) =
@@ -160,19 +217,25 @@ pub(crate) fn service_rules(
         else {
             continue;
         };
-        let frontend = |address: &Ipv4Addr| Frontend { address: *address, protocol, port: number };
-        let mut endpoints = PortEndpoints::find(port, protocol, slices, place);
-        for address in &rules.cluster_ips {
+        let frontend = |address: &IpAddr| Frontend { address: *address, protocol, port: number };
+        let mut endpoints = PortEndpoints::find(port, protocol, family, slices, place);
+        let balanced = load_balancer_addresses(service, spec, protocol, number);
+        if !rules.source_ranges.is_empty() {
+            rules.restricted.extend(balanced.iter().filter(is_usable).map(frontend));
+        }
+        for address in rules.cluster_ips.iter().filter(is_usable) {
             let local = local_only(&spec.internal_traffic_policy);
             let action = endpoints.action(local, Masquerade::External);
             rules.frontends.insert((Clients::All, frontend(address)), action);
         }
         let node_port = port.node_port.and_then(port_number).map(|port| Frontend {
-            address: Ipv4Addr::UNSPECIFIED,
+            address: unspecified(family),
             protocol,
             port,
         });
-        for frontend in external.iter().map(frontend).chain(node_port) {
+        for frontend in
+            given.iter().chain(&balanced).filter(is_usable).map(frontend).chain(node_port)
+        {
             if local_only(&spec.external_traffic_policy) {
                 let action = endpoints.action(true, Masquerade::Never);
                 rules.frontends.insert((Clients::All, frontend), action);
@@ -187,9 +250,35 @@ pub(crate) fn service_rules(
             }
         }
         rules.local_endpoints.extend(endpoints.local.iter().map(|backend| backend.address));
-        rules.groups.append(&mut endpoints.used);
+        for (group, mut backends) in endpoints.used {
+            rules.groups.entry(group).or_default().append(&mut backends);
+        }
     }
-    rules
+}
+
+/// Ranges of the clients that may use a Service's load balancer; empty for all.
+fn source_ranges(service: &Service, spec: &ServiceSpec) -> BTreeSet<IpNet> {
+    let field = spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
+    let annotations = service.metadata.annotations.as_ref().filter(|_| field.is_empty());
+    let lists = field.iter().chain(annotations.and_then(|all| all.get(SOURCE_RANGES_ANNOTATION)));
+    lists.flat_map(|list| list.split(',')).filter_map(|range| range.trim().parse().ok()).collect()
+}
+
+/// Terminating endpoints don't count, so that a load balancer leaves the node while they still serve.
+fn health_check(
+    spec: &ServiceSpec,
+    slices: &[Arc<EndpointSlice>],
+    place: Place<'_>,
+) -> Option<HealthCheck> {
+    let port = port_number(spec.health_check_node_port?)?;
+    let count = |family: IpFamily| {
+        let slices = slices.iter().filter(|slice| slice.address_type == family.name());
+        let endpoints = slices.flat_map(|slice| slice.endpoints.iter().flatten());
+        let local =
+            endpoints.filter(|one| one.node_name.as_deref() == Some(place.node) && is_ready(one));
+        local.filter_map(|one| one.addresses.first()).collect::<BTreeSet<_>>().len()
+    };
+    Some(HealthCheck { port, local_endpoints: count(IpFamily::V4).max(count(IpFamily::V6)) })
 }
 
 /// Whether this proxy handles a Service.
@@ -217,23 +306,33 @@ fn port_number(port: i32) -> Option<u16> {
     u16::try_from(port).ok().filter(|port| *port > 0)
 }
 
-/// IPv4 cluster IPs.
-fn cluster_ips(spec: &ServiceSpec) -> BTreeSet<Ipv4Addr> {
+fn cluster_ips(spec: &ServiceSpec) -> BTreeSet<IpAddr> {
     let several = spec.cluster_ips.iter().flatten();
     several.chain(&spec.cluster_ip).filter_map(|ip| ip.parse().ok()).collect()
 }
 
-/// External IPs, and load balancer addresses unless the load balancer is a proxy itself.
-fn external_addresses(service: &Service, spec: &ServiceSpec) -> BTreeSet<Ipv4Addr> {
+/// Addresses of load balancers that are no proxies themselves. One that lists its ports has
+/// no others: its address may be a node's, whose own ports must stay reachable.
+fn load_balancer_addresses(
+    service: &Service,
+    spec: &ServiceSpec,
+    protocol: Protocol,
+    port: u16,
+) -> Vec<IpAddr> {
+    let is_served = |one: &PortStatus| {
+        one.port == i32::from(port)
+            && Protocol::parse(Some(&one.protocol)) == Some(protocol)
+            && one.error.is_none()
+    };
+    let has_port = |listed: &[PortStatus]| listed.is_empty() || listed.iter().any(is_served);
     let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let balanced = status.iter().flat_map(|status| status.ingress.iter().flatten());
     let balanced = balanced
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
+        .filter(|ingress| ingress.ports.as_deref().is_none_or(has_port))
         .filter_map(|ingress| ingress.ip.as_ref());
     let is_balancer = spec.type_.as_deref() == Some("LoadBalancer");
-    let balanced = balanced.filter(|_| is_balancer);
-    let given = spec.external_ips.iter().flatten();
-    given.chain(balanced).filter_map(|ip| ip.parse().ok()).collect()
+    balanced.filter(|_| is_balancer).filter_map(|ip| ip.parse().ok()).collect()
 }
 
 /// Endpoints of one Service port.
@@ -253,12 +352,13 @@ impl PortEndpoints {
     fn find(
         port: &ServicePort,
         protocol: Protocol,
+        family: IpFamily,
         slices: &[Arc<EndpointSlice>],
         place: Place<'_>,
     ) -> Self {
         let name = port.name.clone().unwrap_or_default();
         let mut found = Vec::new();
-        for slice in slices.iter().filter(|slice| slice.address_type == "IPv4") {
+        for slice in slices.iter().filter(|slice| slice.address_type == family.name()) {
             let numbers = slice.ports.iter().flatten().filter_map(|one| {
                 let same = one.name.as_deref().unwrap_or_default() == name
                     && Protocol::parse(one.protocol.as_deref()) == Some(protocol);

@@ -3,7 +3,7 @@
 //! Until an API server has listed the Services, they keep the rules of the last process.
 
 use crate::dataplane::Dataplane;
-use crate::nft::{ForeignChange, Monitor};
+use crate::health::Health;
 use crate::plan::{self, Owner, Rules};
 use crate::saved_rules::SavedRules;
 use crate::{Config, Error, HostPorts};
@@ -12,9 +12,12 @@ use futures::future::BoxFuture;
 use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
+    networking::v1::ServiceCIDR,
 };
+use nftables::{ForeignChange, Monitor};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::{FailureLog, Shutdown};
@@ -27,7 +30,7 @@ const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Index of slices by Service.
 const BY_SERVICE: &str = "service";
-/// Time to collect further changes before a commit, because a rollout changes a Service many times.
+/// Time to collect further changes after a commit, because a rollout changes a Service many times.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// Interval at which the table in the kernel is checked.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(30);
@@ -41,6 +44,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct ChangeTracker {
     owners: Mutex<BTreeSet<Owner>>,
     changed: Notify,
+    /// Addresses that pods have lost.
+    pub(crate) released: Mutex<BTreeSet<IpAddr>>,
     /// Notified when the host ports of all pods are set.
     pub(crate) pods_complete: Notify,
 }
@@ -70,6 +75,8 @@ struct Sync {
     host_ports: HostPorts,
     changes: Arc<ChangeTracker>,
     saved: SavedRules,
+    ranges: Informer<ServiceCIDR>,
+    health: Health,
 }
 
 /// Runs the service proxy until the shutdown. The table stays, so that Services continue to work.
@@ -93,8 +100,11 @@ async fn sync_until_shutdown(
     let dataplane = Dataplane::open(config.clone())?;
     let monitor = dataplane.monitor()?;
     let fields = format!("metadata.name={}", config.node_name);
+    let node: Informer<Node> = informers.selected(Selection { fields, ..Selection::default() });
     let sync = Sync {
-        node: informers.selected(Selection { fields, ..Selection::default() }),
+        health: Health::start(&config, node.clone(), &shutdown),
+        node,
+        ranges: informers.of::<ServiceCIDR>(),
         saved: SavedRules::load(config.state_file.clone()),
         config,
         services: informers.of::<Service>(),
@@ -121,64 +131,63 @@ impl Sync {
     ) -> Result<(), Error> {
         let inherited = self.saved.all();
         dataplane.inherit(&inherited)?;
+        if self.config.services {
+            self.health.update(&inherited);
+        }
         let has_saved_rules = !inherited.is_empty();
         let (mut old_pods, mut old_services): (BTreeSet<Owner>, _) =
             inherited.into_keys().partition(is_pod);
         let mut failures = FailureLog::new("update of the rules of services");
         let (mut is_listed, mut is_table_pending) = (false, false);
-        let mut audit_at = Instant::now();
+        let (mut audit_at, mut commit_at) = (Instant::now(), Instant::now());
         loop {
             let listed = futures::future::join(self.services.synced(), self.slices.synced());
             tokio::select! {
-                () = shutdown.triggered() => return Ok(()),
-                () = self.changes.changed.notified() => tokio::time::sleep(BATCH_DELAY).await,
-                () = tokio::time::sleep_until(audit_at) => {}
-                () = self.changes.pods_complete.notified() => {
-                    self.changes.extend(std::mem::take(&mut old_pods));
-                }
-                _ = listed, if !is_listed => {
-                    old_services.extend(self.services.list().iter().map(|one| owner_of(one)));
-                    self.changes.extend(std::mem::take(&mut old_services));
-                    (is_listed, is_table_pending) = (true, true);
-                }
-                change = monitor.next() => {
-                    if change == ForeignChange::OwnTable {
-                        dataplane.invalidate();
-                    }
-                    audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
-                }
-            }
-            let mut rules = self.take_changed(is_listed, has_saved_rules);
+                            () = shutdown.triggered() => return Ok(()),
+                            () = self.changes.changed.notified() => pause_until(commit_at).await,
+                            () = tokio::time::sleep_until(audit_at) => {}
+                            () = self.changes.pods_complete.notified() => {
+                                self.changes.extend(std::mem::take(&mut old_pods));
+                            }
+                            _ = listed, if !is_listed => {
+                                old_services.extend(self.services.list().iter().map(|one| owner_of(one)));
+            old_services.insert(Owner::ServiceCidrs);
+            self.changes.extend(std::mem::take(&mut old_services));
+                                (is_listed, is_table_pending) = (true, true);
+                            }
+                            change = monitor.next() => {
+                                if change == ForeignChange::OwnTable {
+                                    dataplane.invalidate();
+                                }
+                                audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
+                            }
+                        }
+            let released = std::mem::take(&mut *self.changes.released.lock());
+            let rules = Arc::new(self.take_changed(is_listed, has_saved_rules));
             // The first commit after the list replaces an inherited table, even without changes.
             let is_changed = self.saved.update(&rules) || is_table_pending;
             let is_audit_due = audit_at <= Instant::now();
             if is_audit_due {
                 audit_at = Instant::now() + AUDIT_INTERVAL;
-            } else if !is_changed {
+            } else if !is_changed && released.is_empty() {
                 continue;
             }
-            if !dataplane.is_trusted() {
-                // Flows that began without the table are stale, whatever their Service.
-                rules.extend(self.saved.all());
+            let work = Work { rules: rules.clone(), is_changed, released, is_audit_due };
+            let result;
+            (dataplane, result) = blocking(dataplane, |dataplane| work.run(dataplane)).await?;
+            commit_at = Instant::now() + BATCH_DELAY;
+            if is_listed || has_saved_rules {
+                self.health.record(result.is_ok());
             }
-            let work = move |dataplane: &mut Dataplane| {
-                if is_changed || !dataplane.is_trusted() {
-                    dataplane.apply(&rules)?;
-                }
-                if is_audit_due { dataplane.audit() } else { Ok(()) }
-            };
-            let result: Result<(), Error>;
-            (dataplane, result) = blocking(dataplane, work).await?;
+            self.health.update(&rules);
             failures.record(&result);
             if result.is_err() {
                 // The audit replaces the whole table after a failed commit.
                 shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await;
                 audit_at = Instant::now();
             } else if std::mem::take(&mut is_table_pending) {
-                tracing::info!(
-                    services = dataplane.owner_count(),
-                    "created the rules of all services"
-                );
+                let services = dataplane.service_count();
+                tracing::info!(services, "created the rules of all services");
             }
         }
     }
@@ -193,7 +202,7 @@ impl Sync {
         owners.map(|owner| (owner.clone(), self.rules(&owner))).collect()
     }
 
-    /// Tracks changes of Services, slices and this node's zone.
+    /// Tracks changes of Services, slices, ServiceCIDRs and this node's zone.
     fn track_changes(&self, shutdown: &Shutdown) {
         let (changes, services) = (self.changes.clone(), self.services.clone());
         self.node.on_event_until(shutdown, move |change: Change<Node>| {
@@ -204,6 +213,10 @@ impl Sync {
             if zone_of(change.object()) != old {
                 services.list().iter().for_each(|service| changes.add(owner_of(service)));
             }
+        });
+        let changes = self.changes.clone();
+        self.ranges.on_event_until(shutdown, move |_: Change<ServiceCIDR>| {
+            changes.add(Owner::ServiceCidrs)
         });
         let changes = self.changes.clone();
         self.services.on_event_until(shutdown, move |change: Change<Service>| {
@@ -222,10 +235,29 @@ impl Sync {
         });
     }
 
+    fn pod_rules(&self, uid: &str) -> Rules {
+        let addresses = self.host_ports.addresses(uid).into_iter();
+        let foreign_pods = addresses.filter(|ip| !self.config.cluster_cidr.contains(*ip)).collect();
+        Rules { foreign_pods, ..self.host_ports.rules(uid) }
+    }
+
+    /// Rules of the ServiceCIDRs that are known. Services don't wait for their list, which an older
+    /// API server may not have.
+    fn range_rules(&self) -> Rules {
+        let objects = self.ranges.list();
+        let ranges = objects.iter().filter_map(|one| one.spec.as_ref()?.cidrs.as_ref()).flatten();
+        Rules {
+            service_ranges: ranges.filter_map(|range| range.parse().ok()).collect(),
+            ..Rules::default()
+        }
+    }
+
     /// Current rules of a Service or pod; empty if it does not exist.
     fn rules(&self, owner: &Owner) -> Rules {
         let service = match owner {
-            Owner::Pod(uid) => return self.host_ports.rules(uid),
+            Owner::Pod(uid) => return self.pod_rules(uid),
+            _ if !self.config.services => return Rules::default(),
+            Owner::ServiceCidrs => return self.range_rules(),
             Owner::Service(service) => service,
         };
         let (namespace, name) = service.split_once('/').unwrap_or(("", service));
@@ -240,6 +272,31 @@ impl Sync {
             }
             None => Rules::default(),
         }
+    }
+}
+
+/// The blocking part of one turn of the main loop.
+struct Work {
+    rules: Arc<BTreeMap<Owner, Rules>>,
+    is_changed: bool,
+    released: BTreeSet<IpAddr>,
+    is_audit_due: bool,
+}
+
+impl Work {
+    fn run(self, dataplane: &mut Dataplane) -> Result<(), Error> {
+        if self.is_changed || !dataplane.is_trusted() {
+            dataplane.apply(&self.rules)?;
+        }
+        dataplane.delete_stale_flows(&self.released);
+        if self.is_audit_due { dataplane.audit() } else { Ok(()) }
+    }
+}
+
+/// Waits for a time in the future. A timer would take up to a millisecond for one in the past.
+async fn pause_until(time: Instant) {
+    if Instant::now() < time {
+        tokio::time::sleep_until(time).await;
     }
 }
 

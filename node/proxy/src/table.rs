@@ -1,297 +1,238 @@
-//! Content of the nftables table by Service, and the changes that an update causes. Pure functions.
+//! Content of the nftables tables by Service, and the changes that an update causes. Pure functions.
 //!
 //! Endpoints keep their slots: a new one takes a free slot, and when one is removed, the last one
 //! moves into the gap. So a change of one endpoint among thousands changes only a few elements.
 //!
-//! Two Services may contain the same element, for example with the same external IP or the same pod
-//! as endpoint. The value of the first one is used; when that is removed, the value of the next.
+//! Two Services may have the same key, for example with the same external IP or the same pod as
+//! endpoint. The entry of the first one is used, unless only a later one has endpoints.
 
-use crate::layout::{BalancingChain, Set};
-use crate::plan::{Action, Backend, Clients, Frontend, Group, Owner, Protocol, Rules};
+use crate::plan::{Action, Backend, Clients, Frontend, Masquerade, Owner, Rules};
+use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
+use stdx::{HasFamily, IpFamily};
 
-const MAX_KEY_BYTES: usize = 12;
-
-/// Key of an element.
+/// Destinations and clients of a frontend. Each scope has maps of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Key {
-    pub(crate) set: Set,
-    bytes: [u8; MAX_KEY_BYTES],
-    length: u8,
+pub(crate) enum Scope {
+    Address,
+    InternalAddress,
+    NodePort,
+    InternalNodePort,
+    /// A pod's port on all addresses of the node, including those without node ports.
+    HostPort,
+}
+
+impl Scope {
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Address,
+        Self::InternalAddress,
+        Self::NodePort,
+        Self::InternalNodePort,
+        Self::HostPort,
+    ];
+
+    fn of(owner: &Owner, clients: Clients, frontend: Frontend) -> Self {
+        match (frontend.address.is_unspecified(), clients, owner) {
+            (false, Clients::All, _) => Self::Address,
+            (false, Clients::Internal, _) => Self::InternalAddress,
+            (true, _, Owner::Pod(_)) => Self::HostPort,
+            (true, Clients::All, _) => Self::NodePort,
+            (true, Clients::Internal, _) => Self::InternalNodePort,
+        }
+    }
+
+    pub(crate) fn has_address(self) -> bool {
+        matches!(self, Self::Address | Self::InternalAddress)
+    }
+
+    /// Part of the names of maps and chains.
+    pub(crate) fn prefix(self) -> &'static str {
+        match self {
+            Self::Address => "",
+            Self::InternalAddress => "internal-",
+            Self::NodePort => "nodeport-",
+            Self::InternalNodePort => "internal-nodeport-",
+            Self::HostPort => "hostport-",
+        }
+    }
+}
+
+/// Subject of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Key {
+    Frontend(Scope, Frontend),
+    SourceRanges(Frontend),
+    ServiceRanges(IpFamily),
+    ClusterIp(IpAddr),
+    LocalEndpoint(IpAddr),
+    ForeignPod(IpAddr),
 }
 
 impl Key {
-    /// Creates a key of up to three 4-byte registers.
-    fn new<const N: usize>(set: Set, parts: [[u8; 4]; N]) -> Self {
-        let mut bytes = [0; MAX_KEY_BYTES];
-        for (to, part) in bytes.chunks_exact_mut(4).zip(&parts) {
-            to.copy_from_slice(part);
+    pub(crate) fn family(self) -> IpFamily {
+        match self {
+            Self::Frontend(_, frontend) | Self::SourceRanges(frontend) => frontend.address.family(),
+            Self::ServiceRanges(family) => family,
+            Self::ClusterIp(ip) | Self::LocalEndpoint(ip) | Self::ForeignPod(ip) => ip.family(),
         }
-        let length = u8::try_from(N * 4).expect("at most twelve bytes");
-        Self { set, bytes, length }
-    }
-
-    /// Key of a frontend.
-    fn frontend(set: Set, frontend: Frontend) -> Self {
-        let protocol = [frontend.protocol as u8, 0, 0, 0];
-        Self::new(set, [frontend.address.octets(), protocol, port(frontend.port)])
-    }
-
-    /// Converts the key back to a frontend; `None` for other keys.
-    pub(crate) fn as_frontend(&self) -> Option<Frontend> {
-        let [a, b, c, d, number, _, _, _, high, low, ..] = self.bytes;
-        let frontends = [Set::Services, Set::InternalServices, Set::NoEndpointServices];
-        let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
-        let protocol = protocols.into_iter().find(|protocol| *protocol as u8 == number)?;
-        let (address, port) = ([a, b, c, d].into(), u16::from_be_bytes([high, low]));
-        frontends.contains(&self.set).then_some(Frontend { address, protocol, port })
-    }
-
-    pub(crate) fn bytes(&self) -> &[u8] {
-        &self.bytes[..usize::from(self.length)]
     }
 }
 
-/// A port, padded to a register.
-fn port(port: u16) -> [u8; 4] {
-    let [high, low] = port.to_be_bytes();
-    [high, low, 0, 0]
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ElementValue {
-    /// For sets, which have no values.
-    None,
-    /// Group id.
-    Group(u32),
-    Endpoint(Backend),
-    /// Load-balancing chain.
-    Balance(BalancingChain),
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    /// For keys that are only an address.
+    Present,
+    Ranges(Vec<IpNet>),
+    Balance {
+        slots: Vec<Backend>,
+        masquerade: Masquerade,
+        affinity: Option<Affinity>,
+    },
     Reject,
     Drop,
 }
 
-impl ElementValue {
-    /// Address and port in the kernel's format.
-    pub(crate) fn endpoint(backend: Backend) -> Vec<u8> {
-        [backend.address.octets(), port(backend.port)].concat()
+impl Entry {
+    /// Endpoints by slot.
+    pub(crate) fn slots(&self) -> &[Backend] {
+        if let Self::Balance { slots, .. } = self { slots } else { &[] }
     }
 }
 
-/// Elements of one Service or pod.
+/// Session affinity of a frontend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Affinity {
+    pub(crate) seconds: u32,
+    /// Ids of the endpoints by slot, equal in all frontends of a Service. An endpoint that returns
+    /// gets a new one, so that its former clients stay where they are.
+    pub(crate) ids: Vec<u32>,
+}
+
+/// Keys that may have changed since the last commit, with their entries at that time.
+pub(crate) type Changes = BTreeMap<Key, Option<Entry>>;
+
+/// State of one Service or pod.
 #[derive(Debug, Default)]
-struct OwnedElements {
-    elements: BTreeMap<Key, ElementValue>,
-    /// Id and slots of each group.
-    groups: BTreeMap<Group, (u32, Vec<Backend>)>,
+struct Owned {
+    keys: Vec<Key>,
+    affinity_ids: BTreeMap<Backend, u32>,
 }
 
-/// Owners of an element, each with its value. The first value is used.
-#[derive(Debug)]
-struct ElementOwners {
-    first: (Owner, ElementValue),
-    others: Vec<(Owner, ElementValue)>,
-}
-
-/// Pending changes of the kernel's table.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Changes {
-    /// Elements to be deleted, including those whose value changes.
-    pub(crate) delete: BTreeSet<Key>,
-    /// Elements to be added, including those whose value changes.
-    pub(crate) add: BTreeMap<Key, ElementValue>,
-}
-
-/// Content of the nftables table.
+/// Content of the nftables tables.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    by_owner: HashMap<Owner, OwnedElements>,
-    by_key: HashMap<Key, ElementOwners>,
-    group_ids: GroupIds,
-}
-
-/// Allocates group ids.
-#[derive(Debug, Default)]
-struct GroupIds {
-    next: u32,
-    free: Vec<u32>,
-}
-
-impl GroupIds {
-    fn allocate(&mut self) -> u32 {
-        self.free.pop().unwrap_or_else(|| {
-            self.next += 1;
-            self.next
-        })
-    }
+    by_owner: HashMap<Owner, Owned>,
+    by_key: HashMap<Key, Vec<(Owner, Entry)>>,
+    last_affinity_id: u32,
 }
 
 impl Table {
-    /// Replaces the elements of a Service or pod. Empty rules remove it.
+    /// Replaces the entries of a Service or pod. Empty rules remove it.
     pub(crate) fn set(&mut self, owner: &Owner, rules: &Rules, changes: &mut Changes) {
         let before = self.by_owner.remove(owner).unwrap_or_default();
-        let after = self.elements_of(rules, before.groups);
-        for key in before.elements.keys() {
-            if !after.elements.contains_key(key) {
-                self.remove_element(owner, *key, changes);
-            }
+        let affinity_ids = self.affinity_ids(rules, &before.affinity_ids);
+        let entries = self.entries_of(owner, rules, &affinity_ids);
+        for key in before.keys.into_iter().filter(|key| !entries.contains_key(key)) {
+            self.set_entry(owner, key, None, changes);
         }
-        for (key, value) in &after.elements {
-            if before.elements.get(key) != Some(value) {
-                self.set_element(owner, *key, *value, changes);
-            }
+        if !entries.is_empty() {
+            let keys = entries.keys().copied().collect();
+            self.by_owner.insert(owner.clone(), Owned { keys, affinity_ids });
         }
-        if !after.elements.is_empty() {
-            self.by_owner.insert(owner.clone(), after);
+        for (key, entry) in entries {
+            self.set_entry(owner, key, Some(entry), changes);
         }
     }
 
-    /// Number of Services and pods with elements.
-    pub(crate) fn owner_count(&self) -> usize {
-        self.by_owner.len()
+    /// Number of Services with entries.
+    pub(crate) fn service_count(&self) -> usize {
+        self.by_owner.keys().filter(|owner| matches!(owner, Owner::Service(_))).count()
     }
 
-    /// All elements with their current values.
-    pub(crate) fn elements(&self) -> impl Iterator<Item = (Key, ElementValue)> {
-        self.by_key.iter().map(|(key, owners)| (*key, owners.first.1))
+    /// The entry in effect.
+    pub(crate) fn get(&self, key: Key) -> Option<&Entry> {
+        in_effect(self.by_key.get(&key)?)
     }
 
-    /// Computes the elements of a Service. Its groups keep their ids and its endpoints their slots.
-    fn elements_of(
+    /// Changes that fill an empty table.
+    pub(crate) fn all(&self) -> Changes {
+        self.by_key.keys().map(|key| (*key, None)).collect()
+    }
+
+    fn affinity_ids(
         &mut self,
         rules: &Rules,
-        mut before: BTreeMap<Group, (u32, Vec<Backend>)>,
-    ) -> OwnedElements {
-        let mut after = OwnedElements::default();
-        for (group, backends) in &rules.groups {
-            let (id, slots) = match before.remove(group) {
-                Some((id, slots)) => (id, slots),
-                None => (self.group_ids.allocate(), Vec::new()),
-            };
-            let slots = assign_slots(slots, backends);
-            after.add_group(id, &slots, rules.affinity.is_some());
-            after.groups.insert(group.clone(), (id, slots));
+        before: &BTreeMap<Backend, u32>,
+    ) -> BTreeMap<Backend, u32> {
+        let mut allocate = || {
+            self.last_affinity_id = self.last_affinity_id.wrapping_add(1);
+            self.last_affinity_id
+        };
+        let backends = rules.affinity.iter().flat_map(|_| rules.groups.values().flatten());
+        backends.map(|one| (*one, before.get(one).copied().unwrap_or_else(&mut allocate))).collect()
+    }
+
+    /// Computes the entries of a Service. Its endpoints keep their slots.
+    fn entries_of(
+        &self,
+        owner: &Owner,
+        rules: &Rules,
+        affinity_ids: &BTreeMap<Backend, u32>,
+    ) -> BTreeMap<Key, Entry> {
+        let addresses = (rules.cluster_ips.iter().copied().map(Key::ClusterIp))
+            .chain(rules.local_endpoints.iter().copied().map(Key::LocalEndpoint))
+            .chain(rules.foreign_pods.iter().copied().map(Key::ForeignPod));
+        let mut entries: BTreeMap<_, _> = addresses.map(|key| (key, Entry::Present)).collect();
+        let sources =
+            rules.restricted.iter().map(|one| (Key::SourceRanges(*one), &rules.source_ranges));
+        let services = IpFamily::BOTH.map(|one| (Key::ServiceRanges(one), &rules.service_ranges));
+        for (key, ranges) in sources.chain(services) {
+            let ranges =
+                Vec::from_iter(ranges.iter().copied().filter(|one| one.family() == key.family()));
+            // As in kube-proxy, source ranges restrict only the clients of their own family.
+            entries.extend((!ranges.is_empty()).then_some((key, Entry::Ranges(ranges))));
         }
-        self.group_ids.free.extend(before.into_values().map(|(id, _)| id));
         for ((clients, frontend), action) in &rules.frontends {
-            after.add_frontend(*clients, *frontend, action, rules.affinity);
+            let key = Key::Frontend(Scope::of(owner, *clients, *frontend), *frontend);
+            let entry = match action {
+                Action::Reject => Entry::Reject,
+                Action::Drop => Entry::Drop,
+                Action::Balance(group, masquerade) => {
+                    let backends = rules.groups.get(group).into_iter().flatten().copied();
+                    let backends = backends.filter(|one| one.address.family() == key.family());
+                    let before = self.get(key).map(Entry::slots).unwrap_or_default();
+                    let slots = assign_slots(before.to_vec(), &backends.collect());
+                    if slots.is_empty() {
+                        continue;
+                    }
+                    let ids = || slots.iter().map(|backend| affinity_ids[backend]).collect();
+                    let affinity = rules.affinity.map(|seconds| Affinity { seconds, ids: ids() });
+                    Entry::Balance { slots, masquerade: *masquerade, affinity }
+                }
+            };
+            entries.insert(key, entry);
         }
-        let cluster_ip =
-            |ip: &Ipv4Addr| (Key::new(Set::ClusterIps, [ip.octets()]), ElementValue::None);
-        after.elements.extend(rules.cluster_ips.iter().map(cluster_ip));
-        let hairpin = |ip: &Ipv4Addr| {
-            (Key::new(Set::HairpinConnections, [ip.octets(); 2]), ElementValue::None)
-        };
-        after.elements.extend(rules.local_endpoints.iter().map(hairpin));
-        after
+        entries
     }
 
-    /// Adds or updates an element of a Service.
-    fn set_element(&mut self, owner: &Owner, key: Key, value: ElementValue, changes: &mut Changes) {
-        let Some(owners) = self.by_key.get_mut(&key) else {
-            let first = (owner.clone(), value);
-            self.by_key.insert(key, ElementOwners { first, others: Vec::new() });
-            changes.record(key, None, Some(value));
-            return;
-        };
-        if owners.first.0 == *owner {
-            changes.record(key, Some(owners.first.1), Some(value));
-            owners.first.1 = value;
-            return;
+    /// Adds, replaces or removes the entry of one owner.
+    fn set_entry(&mut self, owner: &Owner, key: Key, entry: Option<Entry>, changes: &mut Changes) {
+        let owners = self.by_key.entry(key).or_insert_with(|| Vec::with_capacity(1));
+        changes.entry(key).or_insert_with(|| in_effect(owners).cloned());
+        match (owners.iter().position(|one| one.0 == *owner), entry) {
+            (Some(at), Some(entry)) => owners[at].1 = entry,
+            (Some(at), None) => drop(owners.remove(at)),
+            (None, entry) => owners.extend(entry.map(|entry| (owner.clone(), entry))),
         }
-        match owners.others.iter_mut().find(|(other, _)| other == owner) {
-            Some(existing) => existing.1 = value,
-            None => owners.others.push((owner.clone(), value)),
-        }
-    }
-
-    /// Removes an element of a Service.
-    fn remove_element(&mut self, owner: &Owner, key: Key, changes: &mut Changes) {
-        let Some(owners) = self.by_key.get_mut(&key) else { return };
-        if owners.first.0 != *owner {
-            owners.others.retain(|(other, _)| other != owner);
-            return;
-        }
-        let before = owners.first.1;
-        if owners.others.is_empty() {
+        if owners.is_empty() {
             self.by_key.remove(&key);
-            changes.record(key, Some(before), None);
-        } else {
-            owners.first = owners.others.remove(0);
-            changes.record(key, Some(before), Some(owners.first.1));
         }
     }
 }
 
-impl OwnedElements {
-    /// Adds the endpoints of a group.
-    fn add_group(&mut self, id: u32, slots: &[Backend], has_affinity: bool) {
-        let id = id.to_ne_bytes();
-        for (slot, backend) in (0_u32..).zip(slots) {
-            let key = Key::new(Set::Endpoints, [id, slot.to_ne_bytes()]);
-            self.elements.insert(key, ElementValue::Endpoint(*backend));
-            if has_affinity {
-                let key = [id, backend.address.octets(), port(backend.port)];
-                self.elements.insert(Key::new(Set::AffinityEndpoints, key), ElementValue::None);
-            }
-        }
-    }
-
-    /// Adds a frontend. Its group must exist.
-    fn add_frontend(
-        &mut self,
-        clients: Clients,
-        frontend: Frontend,
-        action: &Action,
-        affinity: Option<u32>,
-    ) {
-        let (group, masquerade) = match action {
-            Action::Balance(group, masquerade) => (group, *masquerade),
-            Action::Reject => {
-                self.elements
-                    .insert(Key::frontend(Set::NoEndpointServices, frontend), ElementValue::Reject);
-                return;
-            }
-            Action::Drop => {
-                self.elements
-                    .insert(Key::frontend(Set::NoEndpointServices, frontend), ElementValue::Drop);
-                return;
-            }
-        };
-        let Some((id, slots)) = self.groups.get(group) else { return };
-        let count = u32::try_from(slots.len()).expect("endpoints fit into memory");
-        let node_port = frontend.address.is_unspecified();
-        let chain = BalancingChain { node_port, clients, masquerade, affinity, count };
-        let (chains, groups) = match clients {
-            Clients::All => (Set::Services, Set::ServiceGroups),
-            Clients::Internal => (Set::InternalServices, Set::InternalGroups),
-        };
-        let id = *id;
-        self.elements.insert(Key::frontend(chains, frontend), ElementValue::Balance(chain));
-        self.elements.insert(Key::frontend(groups, frontend), ElementValue::Group(id));
-    }
-}
-
-impl Changes {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.delete.is_empty() && self.add.is_empty()
-    }
-
-    /// Records a change of an element from its current value.
-    fn record(&mut self, key: Key, before: Option<ElementValue>, after: Option<ElementValue>) {
-        if before == after {
-            return;
-        }
-        // An element that was added by an uncommitted change does not exist in the kernel.
-        let is_uncommitted = self.add.remove(&key).is_some() && !self.delete.contains(&key);
-        if before.is_some() && !is_uncommitted {
-            self.delete.insert(key);
-        }
-        if let Some(value) = after {
-            self.add.insert(key, value);
-        }
-    }
+fn in_effect(owners: &[(Owner, Entry)]) -> Option<&Entry> {
+    owners.iter().map(|one| &one.1).min_by_key(|entry| entry.slots().is_empty())
 }
 
 /// Assigns slots to endpoints. Existing endpoints keep theirs, unless the number of slots

@@ -3,6 +3,9 @@
 //!
 //! Needs root; skipped without it.
 
+mod families;
+pub(crate) mod network;
+
 use crate::dataplane::Dataplane;
 use crate::plan::{self, Owner, Rules};
 use crate::{Config, HostPort, HostPorts, cleanup, probe};
@@ -18,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Runs the `ip` program.
-fn ip(words: &str) {
+pub(crate) fn ip(words: &str) {
     let done = Command::new("ip").args(words.split(' ')).output().unwrap();
     assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
 }
@@ -37,7 +40,7 @@ pub(crate) fn in_namespace(work: impl FnOnce() + Send) {
 }
 
 /// Starts a TCP server that sends its name and the client's address.
-fn backend(address: &str, name: &'static str) {
+pub(crate) fn backend(address: &str, name: &'static str) {
     let listener = TcpListener::bind(address).unwrap();
     std::thread::spawn(move || {
         while let Ok((mut stream, peer)) = listener.accept() {
@@ -48,8 +51,12 @@ fn backend(address: &str, name: &'static str) {
 
 /// Connects and returns the server's name and the client's address.
 pub(crate) fn request(address: &str) -> std::io::Result<(String, String)> {
+    request_within(address, Duration::from_secs(2))
+}
+
+fn request_within(address: &str, timeout: Duration) -> std::io::Result<(String, String)> {
     let address: SocketAddr = address.parse().unwrap();
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
     let (name, peer) = text.split_once(' ').unwrap();
@@ -66,7 +73,8 @@ fn count(address: &str) -> HashMap<String, u32> {
 }
 
 pub(crate) fn config() -> Config {
-    let config = Config::new("n1", "10.0.0.1".parse().unwrap(), "10.244.0.0/16".parse().unwrap());
+    let pods: ipnet::Ipv4Net = "10.244.0.0/16".parse().unwrap();
+    let config = Config::new("n1", std::net::Ipv4Addr::new(10, 0, 0, 1), pods);
     Config { service_cidr: Some("10.96.0.0/16".parse().unwrap()), ..config }
 }
 
@@ -314,8 +322,7 @@ fn host_ports_forward_to_their_pod() {
 fn the_probe_succeeds_and_leaves_no_table() {
     in_namespace(|| {
         probe().unwrap();
-        let name = format!("trireme-probe-{}", std::process::id());
-        assert!(!crate::nft::Netfilter::open().unwrap().has_table(&name).unwrap());
+        assert_eq!(network::nft("list tables"), "");
     });
 }
 
@@ -404,12 +411,7 @@ fn packets_of_pods_pass_a_firewall_that_drops_forwarded_packets() {
             assert!(is_reachable());
             // The rules are added only once, and removed with the table.
             dataplane.audit().unwrap();
-            let mut netfilter = crate::nft::Netfilter::open().unwrap();
-            let mut rule_count = || {
-                let chains = netfilter.forward_chains().unwrap();
-                let chain = chains.iter().find(|chain| chain.drops_by_default).unwrap();
-                netfilter.commented_rules(chain).unwrap().len()
-            };
+            let rule_count = || network::nft("list ruleset").matches("trireme pods").count();
             assert_eq!(rule_count(), 2);
             cleanup(&config().table).unwrap();
             assert_eq!(rule_count(), 0);

@@ -23,6 +23,9 @@ pub trait HostPorts: Send + Sync + 'static {
     /// Replaces the host ports of a Pod by its uid.
     fn set(&self, uid: &str, ports: Vec<HostPort>);
 
+    /// Replaces the addresses of a Pod with a network of its own. Flows of its former ones end.
+    fn set_addresses(&self, _uid: &str, _addresses: &[IpAddr]) {}
+
     /// Declares that the ports of all Pods are set, so that others of an earlier agent can go.
     fn complete(&self) {}
 }

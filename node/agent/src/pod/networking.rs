@@ -120,6 +120,9 @@ pub(super) fn existing_ips(
 /// Opens the host ports of a Pod with these addresses, and closes its others. Idempotent.
 pub(super) fn open_host_ports(ctx: &Ctx, id: &PodId, pod: &Pod, ips: &[IpAddr]) {
     if let Some(host_ports) = &ctx.host_ports {
+        if !spec::host_network(pod) {
+            host_ports.set_addresses(&id.uid, ips);
+        }
         // CNI plugins forward the ports of the Pods that they connect.
         let by_plugins =
             ctx.network.as_ref().is_some_and(|network| network.address(&id.uid).is_none());

@@ -11,37 +11,34 @@
 //!           ─▶ destination = 127.0.0.1 ─▶ client
 //! ```
 
-use super::{
-    FRONTEND, GROUP, NF_INET_LOCAL_IN, NF_INET_LOCAL_OUT, NF_INET_PRE_ROUTING, NF_IP_PRI_NAT_DST,
-    NF_IP_PRI_NAT_SRC, SCRATCH, Set, load_frontend,
-};
-use crate::Config;
-use crate::nft::{Batch, Expressions};
-use std::net::Ipv4Addr;
+use super::{FIRST, Layout, NF_IP_PRI_NAT_DST, NF_IP_PRI_NAT_SRC, Set};
+use crate::table::Scope;
+use nftables::{Batch, Expressions, Hook};
+use std::net::{IpAddr, Ipv4Addr};
 
 const CLIENT: [u8; 4] = Ipv4Addr::LOCALHOST.octets();
 
-/// Adds the chains to the table.
-pub(crate) fn add_chains(batch: &mut Batch, config: &Config) {
-    let node = config.node_ip.octets();
-    let request = Expressions::new().source(SCRATCH).equal(SCRATCH, &CLIENT);
-    let request = load_frontend(request.direction(SCRATCH, false), false)
-        .lookup(Set::ServiceGroups.name(), FRONTEND, GROUP)
-        .constant(SCRATCH, &node)
-        .set_source(SCRATCH);
-    batch.base_chain("loopback-output", "filter", NF_INET_LOCAL_OUT, NF_IP_PRI_NAT_DST - 1);
+/// Adds the chains, if the table is for IPv4.
+pub(crate) fn add_chains(batch: &mut Batch, layout: Layout<'_>) {
+    let Some(IpAddr::V4(node)) = layout.config.node_ip.get(layout.family) else { return };
+    let node = node.octets();
+    let request = Expressions::new().source(layout.family, FIRST).equal(FIRST, &CLIENT);
+    let (request, _) = layout.load_frontend(request.direction(FIRST, false), Scope::Address);
+    let request =
+        request.in_set(&Set::LoopbackPorts.name(), FIRST).constant(FIRST, &node).set_source(FIRST);
+    batch.base_chain("loopback-output", "filter", Hook::Output, NF_IP_PRI_NAT_DST - 1);
     batch.rule("loopback-output", &request);
     for (chain, hook, priority, destination) in [
-        ("loopback-prerouting", NF_INET_PRE_ROUTING, NF_IP_PRI_NAT_DST + 1, node),
-        ("loopback-input", NF_INET_LOCAL_IN, NF_IP_PRI_NAT_SRC + 1, CLIENT),
+        ("loopback-prerouting", Hook::Prerouting, NF_IP_PRI_NAT_DST + 1, node),
+        ("loopback-input", Hook::Input, NF_IP_PRI_NAT_SRC + 1, CLIENT),
     ] {
         let response = Expressions::new()
-            .client(SCRATCH)
-            .equal(SCRATCH, &CLIENT)
-            .direction(SCRATCH, true)
-            .translated_both_ways(SCRATCH)
-            .constant(SCRATCH, &destination)
-            .set_destination(SCRATCH);
+            .client(FIRST)
+            .equal(FIRST, &CLIENT)
+            .direction(FIRST, true)
+            .translated_both_ways(FIRST)
+            .constant(FIRST, &destination)
+            .set_destination(FIRST);
         batch.base_chain(chain, "filter", hook, priority);
         batch.rule(chain, &response);
     }

@@ -72,7 +72,7 @@ fn a_cluster_ip_uses_all_ready_endpoints() {
     );
     let backends = BTreeSet::from([backend("10.244.0.1", 8080), backend("10.244.0.3", 8081)]);
     assert_eq!(rules.groups, BTreeMap::from([(group(false), backends)]));
-    assert_eq!(rules.local_endpoints, BTreeSet::from([Ipv4Addr::new(10, 244, 0, 1)]));
+    assert_eq!(rules.local_endpoints, BTreeSet::from([IpAddr::from([10, 244, 0, 1])]));
     assert_eq!(rules.cluster_ips.len(), 1);
 }
 
@@ -191,4 +191,28 @@ fn hints_select_the_endpoints_of_the_node_or_its_zone() {
     assert_eq!(used(&failing, "a", "x"), [second], "the local endpoint is not ready");
     let without = json!({"addresses": ["10.0.0.4"], "nodeName": "d"});
     assert_eq!(used(&[&ends[..], &[without]].concat(), "a", "x").len(), 4, "one has no hints");
+}
+
+#[test]
+fn a_load_balancer_that_lists_its_ports_has_no_others() {
+    let mut service = service(json!({"type": "LoadBalancer", "clusterIP": "10.96.0.10",
+        "ports": [{"port": 80}, {"port": 22}, {"port": 443}]}));
+    service.status = serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1",
+        "ports": [{"port": 80, "protocol": "TCP"}, {"port": 443, "protocol": "TCP", "error": "InUse"}]}]}}))
+    .unwrap();
+    let rules = service_rules(&service, &[], on("a"));
+    let has = |port| rules.frontends.contains_key(&(ALL_CLIENTS, frontend("192.0.2.1", port)));
+    assert_eq!([80, 22, 443].map(has), [true, false, false]);
+}
+
+#[test]
+fn the_health_check_counts_ready_endpoints_of_the_node() {
+    let service = service(json!({"clusterIP": "10.96.0.10", "healthCheckNodePort": 30000}));
+    let ends = [
+        endpoint("10.244.0.1", "a", READY),
+        endpoint("10.244.0.2", "a", (false, true, true)),
+        endpoint("10.244.1.1", "b", READY),
+    ];
+    let rules = service_rules(&service, &[slice(80, &ends), slice(81, &ends)], on("a"));
+    assert_eq!(rules.health_check, Some(HealthCheck { port: 30000, local_endpoints: 1 }));
 }

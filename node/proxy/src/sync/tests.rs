@@ -1,7 +1,7 @@
 //! The main loop with a simulated API server and real connections.
 
 use super::*;
-use crate::tests::{in_namespace, node_addresses, request};
+use crate::tests::{backend, in_namespace, ip, network::nft, node_addresses, request};
 use async_trait::async_trait;
 use bytes::Bytes;
 use client::{Client, Transport};
@@ -14,11 +14,8 @@ use tokio::sync::watch;
 /// Events sent by a watch, as JSON lines.
 type Events = watch::Sender<Vec<String>>;
 
-/// An API server with two watches, whose events are written by the test.
-struct FakeApiServer {
-    services: Events,
-    slices: Events,
-}
+/// An API server with watches by resource, whose events are written by the test.
+struct FakeApiServer(BTreeMap<&'static str, Events>);
 
 #[async_trait]
 impl Transport for FakeApiServer {
@@ -26,12 +23,8 @@ impl Transport for FakeApiServer {
         &self,
         request: http::Request<Bytes>,
     ) -> Result<http::Response<Body>, client::Error> {
-        let lines = match request.uri().path().rsplit('/').next() {
-            Some("services") => &self.services,
-            Some("endpointslices") => &self.slices,
-            // The node has no zone.
-            _ => return Err(client::Error::Unreachable(None)),
-        };
+        let resource = request.uri().path().rsplit('/').next().unwrap();
+        let lines = self.0.get(resource).ok_or(client::Error::Unreachable(None))?;
         let frames =
             futures::stream::unfold((lines.subscribe(), 0), |(mut lines, at)| async move {
                 let all = lines.wait_for(|all| all.len() > at).await.ok()?.clone();
@@ -88,7 +81,9 @@ fn connections_follow_changes_of_services_and_slices() {
             send_event(&services, "ADDED", service(1));
             send_event(&services, "BOOKMARK", initial_end());
             send_event(&slices, "BOOKMARK", initial_end());
-            let server = FakeApiServer { services: services.clone(), slices: slices.clone() };
+            let server = FakeApiServer(
+                [("services", services.clone()), ("endpointslices", slices.clone())].into(),
+            );
             let shutdown = Shutdown::new();
             let client = Client::local(Arc::new(server), "proxy-test");
             let informers = Informers::new(client, shutdown.clone());
@@ -120,18 +115,23 @@ async fn with_proxy(config: &Config, backend: Option<&str>, scenario: impl Futur
         send_event(&services, "BOOKMARK", initial_end());
         send_event(&slices, "BOOKMARK", initial_end());
     }
+    with_watches(config, &[("services", &services), ("endpointslices", &slices)], scenario).await;
+}
+
+async fn with_watches(
+    config: &Config,
+    watches: &[(&'static str, &Events)],
+    scenario: impl Future<Output = ()>,
+) {
+    let server = FakeApiServer(watches.iter().map(|one| (one.0, one.1.clone())).collect());
     let shutdown = Shutdown::new();
-    let client = Client::local(Arc::new(FakeApiServer { services, slices }), "proxy-test");
+    let client = Client::local(Arc::new(server), "proxy-test");
     let informers = Informers::new(client, shutdown.clone());
     let proxy =
         tokio::spawn(run(config.clone(), informers, HostPorts::default(), shutdown.clone()));
     scenario.await;
     shutdown.trigger();
     proxy.await.unwrap().unwrap();
-}
-
-fn nft(command: &str) {
-    assert!(std::process::Command::new("nft").arg(command).status().unwrap().success());
 }
 
 #[test]
@@ -167,5 +167,150 @@ fn the_proxys_own_commits_are_no_foreign_changes() {
             nft("add table ip other");
             assert_eq!(monitor.next().await, ForeignChange::Elsewhere);
         });
+    });
+}
+
+/// Runs a scenario on a node with both families and a file for its rules.
+fn on_dual_stack_node(scenario: impl AsyncFnOnce(Config) + Send) {
+    in_namespace(|| {
+        node_addresses();
+        ip("addr add fd00:244::1/128 dev lo nodad");
+        ip("route add fd00:96::/64 dev lo");
+        backend("[fd00:244::1]:8080", "six");
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config {
+            cluster_cidr: "10.244.0.0/16,fd00:244::/56".parse().unwrap(),
+            state_file: Some(dir.path().join("rules")),
+            healthz_address: "0.0.0.0:10256".parse().ok(),
+            metrics_address: "127.0.0.1:10249".parse().ok(),
+            ..crate::tests::config()
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(scenario(config));
+    });
+}
+
+/// A watch with these initial objects.
+fn listed(objects: &[Value]) -> Events {
+    let events = Events::new(Vec::new());
+    objects.iter().for_each(|object| send_event(&events, "ADDED", object.clone()));
+    send_event(&events, "BOOKMARK", initial_end());
+    events
+}
+
+/// Waits until the response to a GET, or its error, contains all these texts.
+async fn wait_for_http(address: &str, path: &str, texts: &[&str]) {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let get = || async {
+        let (mut stream, mut text) =
+            (tokio::net::TcpStream::connect(address).await?, String::new());
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
+        stream.read_to_string(&mut text).await.map(|_| text)
+    };
+    stdx::wait::until(&format!("{address}{path} has {texts:?}"), || async {
+        let response = get().await.unwrap_or_else(|error| error.to_string());
+        texts.iter().all(|text| response.contains(text))
+    })
+    .await;
+}
+
+#[test]
+fn a_dual_stack_service_and_its_health_check_work_also_from_saved_rules() {
+    on_dual_stack_node(async |config| {
+        let (mut web, mut six) = (service(1), slice(3, "fd00:244::1"));
+        web["spec"]["clusterIPs"] = json!(["10.96.0.10", "fd00:96::a"]);
+        web["spec"]["healthCheckNodePort"] = json!(30000);
+        (six["addressType"], six["metadata"]["name"]) = (json!("IPv6"), json!("web-6"));
+        let (services, slices) = (listed(&[web]), listed(&[]));
+        let works = || async {
+            wait_for_backend(Some("one")).await;
+            for address in ["10.0.0.1:30000", "[::1]:30000"] {
+                wait_for_http(address, "/healthz", &["200 OK", "weight: 1", r#""name": "web""#])
+                    .await;
+            }
+            assert_eq!(request("[fd00:96::a]:80").unwrap().0, "six");
+        };
+        let watches = [("services", &services), ("endpointslices", &slices)];
+        with_watches(&config, &watches, async {
+            wait_for_http("10.0.0.1:30000", "/", &["503 Service", r#""localEndpoints": 0"#]).await;
+            send_event(&slices, "ADDED", six);
+            send_event(&slices, "ADDED", slice(4, "10.244.0.1"));
+            works().await;
+        })
+        .await;
+        nft("flush ruleset");
+        with_watches(&config, &[], works()).await;
+        with_watches(&config, &watches, async {
+            works().await;
+            send_event(&services, "MODIFIED", service(5));
+            wait_for_http("10.0.0.1:30000", "/", &["refused"]).await;
+        })
+        .await;
+    });
+}
+
+#[test]
+fn the_proxy_is_healthy_from_its_first_rules_until_its_node_is_to_be_deleted() {
+    on_dual_stack_node(async |config| {
+        let (services, slices, nodes) = (Events::new(Vec::new()), listed(&[]), listed(&[]));
+        let watches = [("services", &services), ("endpointslices", &slices), ("nodes", &nodes)];
+        with_watches(&config, &watches, async {
+            wait_for_http("10.0.0.1:10256", "/healthz", &["503 Service"]).await;
+            send_event(&services, "BOOKMARK", initial_end());
+            wait_for_http("[::1]:10256", "/healthz", &["200 OK", "lastUpdated"]).await;
+            wait_for_http("127.0.0.1:10249", "/metrics", &["rules_duration_seconds_count"]).await;
+            let node = json!({"metadata": {"name": "n1", "resourceVersion": "3"}, "spec":
+                {"taints": [{"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}]}});
+            send_event(&nodes, "ADDED", node);
+            wait_for_http("10.0.0.1:10256", "/healthz", &["503 Service"]).await;
+            wait_for_http("10.0.0.1:10256", "/livez", &["200 OK"]).await;
+        })
+        .await;
+    });
+}
+
+#[test]
+fn the_rules_follow_service_cidr_objects() {
+    on_dual_stack_node(async |config| {
+        let (none, ranges) = (listed(&[]), listed(&[]));
+        let watches = [("services", &none), ("endpointslices", &none), ("servicecidrs", &ranges)];
+        let is_dropped = || {
+            std::net::UdpSocket::bind("10.0.0.1:0").unwrap().send_to(b"?", "192.0.2.1:9").is_err()
+        };
+        with_watches(&config, &watches, async {
+            for (event, version) in [("ADDED", "3"), ("DELETED", "4")] {
+                let range = json!({"metadata": {"name": "more", "resourceVersion": version},
+                    "spec": {"cidrs": ["192.0.2.0/24"]}});
+                send_event(&ranges, event, range);
+                stdx::wait::wait_until(event, || is_dropped() == (event == "ADDED")).await;
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
+fn rules_that_an_older_version_has_saved_are_loaded() {
+    on_dual_stack_node(async |config| {
+        let group = json!({"port": "", "protocol": "Tcp", "local": false});
+        let frontend = json!({"address": "10.96.0.10", "protocol": "Tcp", "port": 80});
+        let saved = json!([[{"Service": "default/web"}, {
+            "frontends": [[["All", frontend], {"Balance": [group, "External"]}]],
+            "groups": [[group, [{"address": "10.244.0.2", "port": 8080}]]],
+            "affinity": null, "local_endpoints": [], "cluster_ips": ["10.96.0.10"]}]]);
+        std::fs::write(config.state_file.as_ref().unwrap(), saved.to_string()).unwrap();
+        with_watches(&config, &[], wait_for_backend(Some("two"))).await;
+    });
+}
+
+#[test]
+fn a_proxy_without_services_removes_their_rules_and_keeps_masquerading() {
+    on_dual_stack_node(async |config| {
+        with_proxy(&config, Some("10.244.0.1"), wait_for_backend(Some("one"))).await;
+        let removed = stdx::wait::wait_until("no rules", || {
+            std::net::UdpSocket::bind("10.0.0.1:0").unwrap().send_to(b"?", "10.96.0.10:9").is_ok()
+        });
+        with_proxy(&Config { services: false, ..config }, Some("10.244.0.1"), removed).await;
+        assert!(nft("list ruleset").contains("ip daddr != 10.244.0.0/16 masquerade"));
     });
 }

@@ -1,14 +1,16 @@
 //! Changes of the table are minimal, and shared elements are removed with their last Service.
 
 use super::*;
-use crate::plan::Masquerade;
+use crate::layout::{Layout, Set};
+use crate::plan::{Group, Protocol};
+use crate::update::Update;
 
 fn backend(last: u8) -> Backend {
-    Backend { address: Ipv4Addr::new(10, 244, 0, last), port: 80 }
+    Backend { address: [10, 244, 0, last].into(), port: 80 }
 }
 
 fn frontend(last: u8) -> Frontend {
-    Frontend { address: Ipv4Addr::new(10, 96, 0, last), protocol: Protocol::Tcp, port: 80 }
+    Frontend { address: [10, 96, 0, last].into(), protocol: Protocol::Tcp, port: 80 }
 }
 
 /// Rules of a Service with one frontend and these endpoints.
@@ -26,23 +28,31 @@ fn rules(at: u8, ends: &[u8]) -> Rules {
     rules
 }
 
-fn set(table: &mut Table, service: &str, rules: &Rules) -> Changes {
+fn set(table: &mut Table, service: &str, rules: &Rules) -> Update {
     let mut changes = Changes::default();
     table.set(&Owner::Service(service.into()), rules, &mut changes);
-    changes
+    update(table, &changes)
+}
+
+fn update(table: &Table, changes: &Changes) -> Update {
+    Update::new(Layout::all(&crate::tests::config()).next().unwrap(), table, changes)
 }
 
 /// Applies changes like the kernel.
 #[derive(Default)]
-struct Model(BTreeMap<Key, ElementValue>);
+struct Model(BTreeMap<(Set, Vec<u8>), nftables::Value>);
 
 impl Model {
-    fn apply(&mut self, changes: Changes) {
-        for key in &changes.delete {
-            assert!(self.0.remove(key).is_some(), "deleted a missing element: {key:?}");
+    fn apply(&mut self, update: Update) {
+        for (set, elements) in update.delete {
+            for one in elements {
+                assert!(self.0.remove(&(set, one.key)).is_some(), "deleted a missing element");
+            }
         }
-        for (key, value) in changes.add {
-            assert!(self.0.insert(key, value).is_none(), "added an existing element: {key:?}");
+        for (set, elements) in update.add {
+            for one in elements {
+                assert!(self.0.insert((set, one.key), one.value).is_none(), "added it twice");
+            }
         }
     }
 }
@@ -52,9 +62,12 @@ fn adding_an_endpoint_changes_its_slot_and_the_chain_of_the_frontend() {
     let mut table = Table::default();
     set(&mut table, "default/web", &rules(1, &[1, 2, 9]));
     let changes = set(&mut table, "default/web", &rules(1, &[1, 2, 5, 9]));
-    let sets = |keys: Vec<&Key>| keys.iter().map(|key| key.set).collect::<Vec<_>>();
-    assert_eq!(sets(changes.delete.iter().collect()), [Set::Services]);
-    assert_eq!(sets(changes.add.keys().collect()), [Set::Services, Set::Endpoints]);
+    let counts = |sets: BTreeMap<Set, Vec<_>>| {
+        Vec::from_iter(sets.iter().map(|(set, all)| (*set, all.len())))
+    };
+    let frontend = (Set::Frontends(Scope::Address), 1);
+    assert_eq!(counts(changes.delete), [frontend]);
+    assert_eq!(counts(changes.add), [frontend, (Set::Endpoints(Scope::Address), 1)]);
 }
 
 #[test]
@@ -71,14 +84,13 @@ fn the_slot_of_a_removed_endpoint_is_reused() {
 #[test]
 fn a_shared_element_is_deleted_with_its_last_service() {
     let (mut table, mut model) = (Table::default(), Model::default());
-    let (one, two) = (rules(1, &[1]), rules(1, &[2]));
+    let (one, two) = (rules(1, &[1]), rules(1, &[2, 3]));
     model.apply(set(&mut table, "default/a", &one));
     let alone = model.0.clone();
     model.apply(set(&mut table, "default/b", &two));
-    let key = Key::frontend(Set::ServiceGroups, frontend(1));
-    assert_eq!(model.0[&key], alone[&key]);
+    assert_eq!(model.0, alone);
     model.apply(set(&mut table, "default/a", &Rules::default()));
-    assert_ne!(model.0[&key], alone[&key]);
+    assert_ne!(model.0, alone);
     model.apply(set(&mut table, "default/b", &Rules::default()));
     assert!(model.0.is_empty());
 }
@@ -104,7 +116,9 @@ fn incremental_changes_result_in_the_same_table_as_a_full_update() {
             let rules = if is_deleted { Rules::default() } else { rules };
             table.set(&Owner::Service(format!("default/{at}").into()), &rules, &mut changes);
         }
-        model.apply(changes);
-        assert_eq!(model.0, table.elements().collect());
+        model.apply(update(&table, &changes));
+        let mut full = Model::default();
+        full.apply(update(&table, &table.all()));
+        assert_eq!(model.0, full.0);
     }
 }

@@ -87,6 +87,12 @@ impl Worker {
                         &self.pod,
                         Some(&sandbox),
                     );
+                    networking::open_host_ports(
+                        &self.ctx,
+                        &self.handle.id,
+                        &self.pod,
+                        &self.state.ips,
+                    );
                 }
                 let old = self.runtime_pod.sandbox.replace(sandbox);
                 self.runtime_pod.old_sandboxes.extend(old);
