@@ -3,6 +3,7 @@
 //! Four reconcilers (node, node lifecycle, route, service) call a cloud through the traits of [`provider`]. A provider
 //! is a folder with a row in [`PROVIDERS`].
 
+mod aws;
 mod config;
 mod controller;
 mod external;

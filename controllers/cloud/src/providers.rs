@@ -3,4 +3,4 @@
 use crate::provider::Definition;
 
 /// All providers.
-pub const PROVIDERS: &[&Definition] = &[&crate::metal::DEF];
+pub const PROVIDERS: &[&Definition] = &[&crate::metal::DEF, &crate::aws::DEF];
