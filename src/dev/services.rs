@@ -34,6 +34,20 @@ impl UserFlags {
         self.masters.iter().filter(|flag| is_setting(flag))
     }
 
+    /// Flags for a node with CNI plugins, whose configuration is in its own directory instead of this machine's.
+    pub(super) fn cni(&self, cluster: &Cluster, home: &std::path::Path) -> Flags {
+        let mut flags = Flags::new();
+        // Flag and value may be two arguments.
+        if self.nodes.join("=").contains("--pod-network=cni") {
+            flags.insert("pod-network".into(), "cni".into());
+            if cluster.runtime != "cri" {
+                flags
+                    .insert("cni-conf-dir".into(), home.join("cni/net.d").to_string_lossy().into());
+            }
+        }
+        flags
+    }
+
     /// Whether the masters run the controllers.
     pub(super) fn has_controllers(&self) -> bool {
         self.list("--components=").next().is_none()

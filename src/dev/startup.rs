@@ -75,7 +75,7 @@ impl<'a> Startup<'a> {
             tls_san: vec![cluster.gateway().to_string()],
             dir: dir.host(&host.name),
             runs_pods: host.role == Role::Node,
-            node_flags: serde_json::Map::new(),
+            node_flags: flags.cni(cluster, &dir.host(&host.name)),
             services: Box::new(HostProcess::new(dir, cluster, host, flags, processes)),
         };
         let command = Settings::augment_args(clap::Command::new("--server-flag"));
@@ -197,7 +197,7 @@ impl<'a> Startup<'a> {
         if self.flags.has_controllers() {
             let client = Client::from_kubeconfig(self.masters[0].kubeconfig("admin"))?;
             for node in &self.nodes {
-                node.until_node_ready(&client).await?;
+                node.until_node_ready(&self.settings, &client).await?;
             }
         }
         Ok(())
@@ -205,7 +205,8 @@ impl<'a> Startup<'a> {
 
     fn nodes_done(&self, steps: &mut Steps) {
         if self.flags.has_controllers() {
-            steps.done(format!("{} nodes Ready", self.nodes.len()));
+            let state = self.nodes.first().map_or("Ready", |node| node.node_state(&self.settings));
+            steps.done(format!("{} nodes {state}", self.nodes.len()));
         }
     }
 

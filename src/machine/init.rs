@@ -156,12 +156,13 @@ pub(crate) async fn create_cluster(
     machine.start_server(settings, &InitialCluster::New(members))?;
     machine.until_api_ready().await?;
     let client = Client::from_kubeconfig(machine.kubeconfig("admin"))?;
-    retry::requests(|| settings.publish(&client)).await?;
+    let shared = settings.with_network_of(&machine.node_flags);
+    retry::requests(|| shared.publish(&client)).await?;
     steps.done(format!("master {name} at {address}"));
     let (urls, ca_pem) = (vec![machine.api_url()], authorities.cluster_pem());
     if machine.runs_pods {
         machine.bootstrap_node(settings, ca_pem, &urls, None).await?;
-        steps.done(format!("node {name} Ready"));
+        steps.done(format!("node {name} {}", machine.node_state(settings)));
     }
     Ok((client, Masters { urls, ca_pem: ca_pem.as_bytes().to_vec() }))
 }

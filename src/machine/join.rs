@@ -208,7 +208,7 @@ pub(crate) async fn join(
     };
     if machine.runs_pods {
         machine.bootstrap_node(&settings, ca_pem, &servers, token).await?;
-        steps.done(format!("node {} Ready", machine.name));
+        steps.done(format!("node {} {}", machine.name, machine.node_state(&settings)));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, error::ErrorKind, par
 use serde_json::json;
 
 use super::files::Flags;
-use crate::node::{self, registration::RegistrationArgs};
+use crate::node::{self, pod_network::NetworkArgs, registration::RegistrationArgs};
 
 /// Flags that must be right before the first Pod arrives. Their help and parsers are those of `trireme node`.
 const PASSED_ON: &[&str] = &[
@@ -17,6 +17,11 @@ const PASSED_ON: &[&str] = &[
     "oci-runtime",
     "runtime-handler",
     "seccomp-default",
+    "pod-network",
+    "cni-conf-dir",
+    "cni-bin-dir",
+    "pod-routes",
+    "service-proxy",
     "network-policy",
 ];
 
@@ -44,7 +49,9 @@ impl Args for NodeFlags {
 impl FromArgMatches for NodeFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let checked = RegistrationArgs::from_arg_matches(matches)?.check();
+        let runtime = matches.try_get_one::<String>("runtime").ok().flatten();
         checked
+            .and(NetworkArgs::from_arg_matches(matches)?.check(runtime.map_or("", String::as_str)))
             .map_err(|error| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n")))?;
         let given = definitions().into_iter().filter_map(|flag| {
             let id = flag.get_id().as_str();
@@ -87,6 +94,16 @@ mod tests {
         let expected = json!({"node-labels": labels, "register-with-taints": "d:NoExecute"});
         assert_eq!(json!(flags.unwrap()), expected);
         assert!(parse("--no-node").unwrap().is_empty());
+    }
+
+    #[test]
+    fn directories_of_cni_are_absolute_and_need_that_network() {
+        for (flags, cause) in
+            [("--cni-conf-dir=/a", "need --pod-network cni"), ("--cni-bin-dir=/a,b", "absolute")]
+        {
+            let error = parse(flags).unwrap_err().to_string();
+            assert!(error.contains(cause), "{flags}: {error}");
+        }
     }
 
     #[test]

@@ -90,11 +90,26 @@ async fn clear_engine(kept: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
+/// Has CNI plugins release the addresses and rules of all Pods. They may have been uninstalled first.
+async fn disconnect_from_cni() {
+    let plugins = network::plugins::Plugins::new(&Path::new(NODE_DIR).join("agent/network"), None);
+    let deletions = plugins.uids().into_iter().map(async |uid| plugins.delete(&uid).await);
+    if let Some(error) =
+        futures::future::join_all(deletions).await.into_iter().find_map(Result::err)
+    {
+        terminal::note(format!(
+            "  ! CNI plugins keep addresses or rules of Pods: {}",
+            stdx::chain(&error)
+        ));
+    }
+}
+
 /// Removes everything except the paths to keep and the file systems that the administrator has mounted.
 pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     stop_node().await?;
     Service::Server.disable().await.context("stopping the Server service")?;
     [Service::Node, Service::Server].into_iter().try_for_each(Service::remove_unit)?;
+    Box::pin(disconnect_from_cni()).await;
     Box::pin(clear_engine(&kept)).await.context("removing the containers from the engine")?;
     runtime::oci::cleanup(runtime_config()?).await.context("removing the containers")?;
     // The kernel names mounts and the files of loop devices without symbolic links.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use stdx::PerFamily;
 
+use super::files::Flags;
 use super::ip_families::{self, IpFamilies};
 
 /// Path of the ConfigMaps.
@@ -17,6 +18,8 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const NAME: &str = "trireme-config";
 /// Groups with read access: joining nodes (bootstrap tokens) and nodes.
 const READERS: [&str; 2] = ["system:bootstrappers", "system:nodes"];
+/// Flags of the first node that are the defaults of all others, because a network needs all nodes to agree.
+const NETWORK_FLAGS: [&str; 4] = ["pod-network", "pod-routes", "service-proxy", "network-policy"];
 
 /// Settings shared by all machines of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
@@ -48,6 +51,9 @@ pub(crate) struct Settings {
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     #[serde(default)]
     pub disable: Vec<String>,
+    #[arg(skip)]
+    #[serde(default, skip_serializing_if = "Flags::is_empty")]
+    node_network: Flags,
     #[command(flatten)]
     #[serde(flatten)]
     pub cloud: crate::cloud_provider::CloudProvider,
@@ -62,6 +68,15 @@ impl Settings {
             self.service_cluster_ip_range,
         )?;
         ip_families::check_address(master, self.service_cluster_ip_range)
+    }
+
+    pub(super) fn with_network_of(&self, first_node: &Flags) -> Self {
+        Self { node_network: only_network(first_node), ..self.clone() }
+    }
+
+    /// Flags that select the network of a joining node.
+    pub(super) fn node_network(&self) -> Flags {
+        only_network(&self.node_network)
     }
 
     /// Flags of `trireme server`.
@@ -115,6 +130,10 @@ impl Settings {
         let text = map["data"]["cluster.json"].as_str().unwrap_or_default();
         serde_json::from_str(text).with_context(|| format!("ConfigMap kube-system/{NAME}"))
     }
+}
+
+fn only_network(flags: &Flags) -> Flags {
+    flags.clone().into_iter().filter(|(name, _)| NETWORK_FLAGS.contains(&name.as_str())).collect()
 }
 
 #[cfg(test)]

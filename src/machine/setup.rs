@@ -161,6 +161,7 @@ impl Machine {
             own["kube-reserved"] = json!(master_reservation(memory));
         }
         let mut flags = merge(own, settings.node_flags());
+        flags.extend(settings.node_network());
         flags.extend(self.node_flags.clone());
         self.services.start(Service::Node, flags)
     }
@@ -186,7 +187,7 @@ impl Machine {
         self.start_node(settings)?;
         // The agent serves logs and exec only once its serving certificate is issued.
         self.until(Service::Node, async || has_serving_certificate(&self.pki())).await?;
-        self.until_node_ready(&Client::from_kubeconfig(self.kubeconfig("kubelet"))?).await
+        self.until_node_ready(settings, &Client::from_kubeconfig(self.kubeconfig("kubelet"))?).await
     }
 
     /// Waits until this master's API server is ready, including the bootstrap objects of a new cluster.
@@ -195,10 +196,33 @@ impl Machine {
         self.until(Service::Server, async || client.text("/readyz").await.is_ok()).await
     }
 
-    /// Waits until this machine's Node is Ready.
-    pub(crate) async fn until_node_ready(&self, client: &Client) -> Result<()> {
+    fn uses_cni(&self, settings: &Settings) -> bool {
+        let shared = settings.node_network();
+        self.node_flags
+            .get("pod-network")
+            .or(shared.get("pod-network"))
+            .is_some_and(|name| name == "cni")
+    }
+
+    /// State of the node after [`Self::until_node_ready`], for the user.
+    pub(crate) fn node_state(&self, settings: &Settings) -> &'static str {
+        if self.uses_cni(settings) {
+            "registered (Ready once a CNI network is installed)"
+        } else {
+            "Ready"
+        }
+    }
+
+    /// Waits until this machine's Node is Ready, or lacks only a CNI network, which users install afterwards.
+    pub(crate) async fn until_node_ready(
+        &self,
+        settings: &Settings,
+        client: &Client,
+    ) -> Result<()> {
         self.until(Service::Node, async || {
-            client.get::<Node>("", &self.name).await.is_ok_and(|node| is_ready(&node))
+            client.get::<Node>("", &self.name).await.is_ok_and(|node| {
+                is_ready(&node) || (self.uses_cni(settings) && lacks_network(&node))
+            })
         })
         .await
     }
@@ -249,6 +273,14 @@ fn merge(first: Value, second: Value) -> Flags {
         _ => None,
     });
     fields.flatten().collect()
+}
+
+/// Whether the node reports CRI's condition `NetworkReady` as false, for which the API has only a message.
+fn lacks_network(node: &Node) -> bool {
+    let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions
+        .filter_map(|one| one.message.as_ref())
+        .any(|message| message.contains("NetworkReady=false"))
 }
 
 /// Whether the node's condition Ready is True.
