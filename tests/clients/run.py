@@ -39,6 +39,7 @@ PROGRAMS = {
     'gateway_api': 'definitions and policy of the Gateway API, with its examples',
     'traefik': 'Traefik as a controller of the Gateway API',
     'ingress': 'the Ingress example: Traefik behind a load balancer',
+    'aws': 'the provider aws against an emulator',
     'gatekeeper': 'Gatekeeper: a policy for Pods',
     'opa': 'Open Policy Agent as an admission webhook',
     'external_cloud': "upstream's cloud controller manager for AWS, against an emulator",
