@@ -15,6 +15,8 @@ use crate::CLUSTER;
 const MANIFESTS: &[(&str, &str)] = &[
     ("web.yaml", "rollout status deployment/web"),
     ("network-policy.yaml", "get networkpolicy web"),
+    ("ingress/traefik.yaml", "rollout status deployment/traefik --namespace=traefik"),
+    ("ingress/web.yaml", "get ingress web"),
     ("postgres.yaml", "rollout status statefulset/postgres"),
     (
         "custom-resource/definition.yaml",
@@ -41,7 +43,11 @@ async fn kubectl(ns: &Namespace, line: &str) -> Result<String> {
 /// Applies the manifests with this prefix, and waits until they work.
 async fn apply(ns: &Namespace, prefix: &str) -> Result<()> {
     for (manifest, check) in MANIFESTS.iter().filter(|(name, _)| name.starts_with(prefix)) {
-        let applied = ns.kubectl.run(&["apply", "-f", &path(manifest)]).await?;
+        let mut applying = ns.kubectl.clone();
+        if std::fs::read_to_string(path(manifest))?.contains("\nkind: Namespace\n") {
+            applying.namespace = None;
+        }
+        let applied = applying.run(&["apply", "-f", &path(manifest)]).await?;
         ensure!(applied.ok && applied.stderr.is_empty(), "{manifest}: {}", applied.stderr);
         kubectl(ns, check).await?;
     }
