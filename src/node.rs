@@ -1,6 +1,7 @@
 //! `trireme node`: agent, Pod network and service proxy of a node in one process. With `--fleet`, all simulated nodes
 //! of a dev cluster in one process.
 
+mod announcer;
 pub(crate) mod certificates;
 pub(crate) mod container_runtime;
 mod logs;
@@ -230,6 +231,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             };
             start_agent(&args, &name, (peers, host_ports), &shutdown, &mut tasks)?;
             if real {
+                let (ip, root) = (args.addresses().primary(), &args.root_dir);
+                tasks.push(announcer::spawn(&name, ip, root, &informers, &shutdown));
                 tasks.push(proxy(&args, &name, (informers, ports), &shutdown));
             }
         }

@@ -60,6 +60,13 @@ pub(super) fn discard_unfinished(dir: &Dir, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The addresses of the hosts' subnets above those of the nodes.
+fn load_balancer_pool(cluster: &Cluster) -> cloud::metal::Pool {
+    let ranges = cluster.addresses(201).iter().zip(cluster.addresses(254).iter());
+    let ranges: Vec<String> = ranges.map(|(first, last)| format!("{first}-{last}")).collect();
+    ranges.join(",").parse().expect("ranges of private addresses")
+}
+
 impl<'a> Startup<'a> {
     pub(super) fn new(
         dir: &'a Dir,
@@ -85,6 +92,7 @@ impl<'a> Startup<'a> {
         let mut settings = Settings::from_arg_matches(&matches)?;
         settings.cloud = cluster.cloud.clone();
         settings.cloud.load()?;
+        settings.load_balancer_pool = cluster.namespaces.then(|| load_balancer_pool(cluster));
         settings.check_families(cluster.gateway())?;
         Ok(Self {
             dir,

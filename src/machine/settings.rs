@@ -51,6 +51,11 @@ pub(crate) struct Settings {
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     #[serde(default)]
     pub disable: Vec<String>,
+    /// Unused addresses of the nodes' network for Services of type LoadBalancer: addresses, ranges FIRST-LAST and
+    /// CIDRs, with commas [default: such Services get the nodes' addresses].
+    #[arg(long, value_name = "LIST")]
+    #[serde(skip)]
+    pub load_balancer_pool: Option<cloud::metal::Pool>,
     #[arg(skip)]
     #[serde(default, skip_serializing_if = "Flags::is_empty")]
     node_network: Flags,
@@ -101,6 +106,12 @@ impl Settings {
 
     /// Stores the settings in the cluster for machines that join.
     pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
+        if let Some(pool) = &self.load_balancer_pool {
+            match client.create(&cloud::metal::config_map(pool)).await {
+                Err(error) if error.is_already_exists() => {}
+                created => drop(created.context("publishing --load-balancer-pool")?),
+            }
+        }
         let rules = json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [NAME],
             "verbs": ["get"]}]);
         let subject = |group: &&str| json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": group});

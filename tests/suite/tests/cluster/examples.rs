@@ -17,6 +17,10 @@ const MANIFESTS: &[(&str, &str)] = &[
     ("network-policy.yaml", "get networkpolicy web"),
     ("ingress/traefik.yaml", "rollout status deployment/traefik --namespace=traefik"),
     ("ingress/web.yaml", "get ingress web"),
+    (
+        "load-balancer.yaml",
+        "wait service/web-public --for=condition=trireme.dev/LoadBalancer --timeout=2m",
+    ),
     ("postgres.yaml", "rollout status statefulset/postgres"),
     (
         "custom-resource/definition.yaml",

@@ -20,6 +20,7 @@ mod images;
 mod installation;
 mod ip_families;
 mod linearizable;
+mod load_balancers;
 mod manifests;
 mod metrics_addon;
 mod network_policies;
