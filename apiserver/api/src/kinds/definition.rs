@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use crate::{
-    fields,
     shared::metadata::{self, NameRule},
     status::Errors,
     table::row::{self, Row},
@@ -93,31 +92,18 @@ impl KindDef {
     };
 }
 
-/// A kind or field that is stored although no component of the cluster acts on it.
+/// A kind that is stored although no component of the cluster acts on it.
 /// `docs/reference/limitations.md` lists them.
 pub(crate) struct NoEffect {
-    /// Path of the field, such as `spec.loadBalancerSourceRanges`; `None` for the whole object.
-    pub(crate) field: Option<&'static str>,
     reason: &'static str,
 }
 
 impl NoEffect {
     pub(crate) const fn object(reason: &'static str) -> NoEffect {
-        NoEffect { field: None, reason }
+        NoEffect { reason }
     }
 
-    pub(crate) const fn field(field: &'static str, reason: &'static str) -> NoEffect {
-        NoEffect { field: Some(field), reason }
-    }
-
-    /// The warning about an object; `None` if it doesn't use the field.
-    pub(crate) fn warning(&self, kind: &str, object: &Value) -> Option<String> {
-        let reason = self.reason;
-        let Some(field) = self.field else {
-            return Some(format!("{kind} has no effect in this cluster: {reason}"));
-        };
-        let value = fields::get(object, &format!("/{}", field.replace('.', "/")));
-        let is_set = value.as_array().is_none_or(|list| !list.is_empty()) && !value.is_null();
-        is_set.then(|| format!("{field}: has no effect in this cluster: {reason}"))
+    pub(crate) fn warning(&self, kind: &str) -> String {
+        format!("{kind} has no effect in this cluster: {}", self.reason)
     }
 }

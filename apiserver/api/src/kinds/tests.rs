@@ -64,8 +64,10 @@ fn every_kind_fills_the_columns_of_its_table() {
 fn kinds_and_fields_without_effect_are_warned_about_and_documented() {
     let page = include_str!("../../../../docs/reference/limitations.md");
     for definition in KINDS {
-        let Some(no_effect) = &definition.no_effect else { continue };
-        let listed = no_effect.field.unwrap_or(&definition.kind);
+        if definition.no_effect.is_none() {
+            continue;
+        }
+        let listed = &definition.kind;
         assert!(
             page.contains(&format!("`{listed}`")),
             "docs/reference/limitations.md lacks {listed}"
@@ -79,9 +81,7 @@ fn kinds_and_fields_without_effect_are_warned_about_and_documented() {
 
     let service = Gvk { group: "", version: "v1", kind: "Service" };
     let ranges = json!({"spec": {"loadBalancerSourceRanges": ["10.0.0.0/8"]}});
-    let found = warnings::object(service, &ranges, None);
-    assert!(found[0].starts_with("spec.loadBalancerSourceRanges: has no effect"), "{found:?}");
-    assert!(warnings::object(service, &json!({"spec": {}}), None).is_empty());
+    assert!(warnings::object(service, &ranges, None).is_empty());
 
     let pod = Gvk { group: "", version: "v1", kind: "Pod" };
     let claims = json!({"spec": {"resourceClaims": [{"name": "gpu"}]}});

@@ -15,7 +15,7 @@ pub fn object(gvk: Gvk<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
     let definition = kinds::definition(gvk);
     let mut warnings = (definition.warnings)(new, old);
     let no_effect = definition.no_effect.as_ref();
-    warnings.extend(no_effect.and_then(|no_effect| no_effect.warning(gvk.kind, new)));
+    warnings.extend(no_effect.map(|no_effect| no_effect.warning(gvk.kind)));
     warnings
 }
 

@@ -11,7 +11,7 @@ use crate::{
         ensure_object, get, integer, is_empty, is_zero, list, list_mut, object_mut, set_if_null,
         set_if_zero, text, texts,
     },
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
     shared::{
         addresses, load_balancer, metadata,
@@ -34,10 +34,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_update,
     warnings,
     cells,
-    no_effect: Some(NoEffect::field(
-        "spec.loadBalancerSourceRanges",
-        "all source addresses are let in",
-    )),
     status_addresses: &[("/loadBalancer/ingress", "")],
     ..KindDef::DEFAULT
 };
