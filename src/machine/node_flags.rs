@@ -23,6 +23,16 @@ const PASSED_ON: &[&str] = &[
     "pod-routes",
     "service-proxy",
     "network-policy",
+    "healthz-bind-address",
+    "metrics-bind-address",
+    "nodeport-addresses",
+    "conntrack-max-per-core",
+    "conntrack-min",
+    "conntrack-tcp-timeout-established",
+    "conntrack-tcp-timeout-close-wait",
+    "conntrack-tcp-be-liberal",
+    "conntrack-udp-timeout",
+    "conntrack-udp-timeout-stream",
 ];
 
 /// The flags that were given, as text.
