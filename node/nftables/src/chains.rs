@@ -12,6 +12,7 @@ use crate::socket::Netfilter;
 pub(crate) const SIBLING_PREFIX: &str = "trireme-";
 /// Verdict, or policy of a chain, that drops packets.
 const NF_DROP: u32 = 0;
+const NFT_RETURN: u32 = (-5_i32).cast_unsigned();
 
 /// A chain of any table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub struct Rule {
     pub comment: String,
     /// Whether it drops or rejects every packet.
     pub refuses_all: bool,
+    /// Whether it returns the packets that it matches to the calling chain.
+    pub returns: bool,
     /// Chain to which it passes every packet.
     pub continues_in: Option<String>,
 }
@@ -84,7 +87,9 @@ fn parse_rule(message: &[u8]) -> Option<Rule> {
     let all = message.get(HEADER_BYTES + NETFILTER_HEADER_BYTES..)?;
     let handle = u64::from_be_bytes(attribute(all, 3)?.try_into().ok()?);
     let comment = attribute(all, 7).and_then(comment_in).unwrap_or_default();
-    let mut rule = Rule { handle, comment, refuses_all: false, continues_in: None };
+    let last = attributes(attribute(all, 4)?).last().map(|one| verdict_of(one.1));
+    let returns = last.and_then(|verdict| u32_attribute(verdict?, 1)) == Some(NFT_RETURN);
+    let mut rule = Rule { returns, handle, comment, refuses_all: false, continues_in: None };
     for (_, expression) in attributes(attribute(all, 4)?) {
         let data = attribute(expression, 2).unwrap_or_default();
         // `match` and `target` are extensions of iptables.
@@ -93,7 +98,7 @@ fn parse_rule(message: &[u8]) -> Option<Rule> {
             ("counter" | "log", _) | ("match", "comment") => continue,
             ("reject", _) | ("target", "REJECT") => rule.refuses_all = true,
             ("immediate", _) => {
-                let verdict = attribute(attribute(data, 2)?, 2).unwrap_or_default();
+                let verdict = verdict_of(expression).unwrap_or_default();
                 rule.refuses_all = u32_attribute(verdict, 1) == Some(NF_DROP);
                 rule.continues_in = attribute(verdict, 2).map(text);
             }
@@ -102,6 +107,12 @@ fn parse_rule(message: &[u8]) -> Option<Rule> {
         break;
     }
     Some(rule)
+}
+
+/// Attributes of the verdict, if an expression is one.
+fn verdict_of(expression: &[u8]) -> Option<&[u8]> {
+    let is_immediate = text(attribute(expression, 1)?) == "immediate";
+    attribute(attribute(attribute(expression, 2).filter(|_| is_immediate)?, 2)?, 2)
 }
 
 /// Comment in the user data of a rule, where it has type 0.

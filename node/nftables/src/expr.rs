@@ -334,6 +334,13 @@ impl Expressions {
         })
     }
 
+    /// Rejects a TCP segment with a reset.
+    pub fn reset(self) -> Self {
+        self.add("reject", |m| {
+            m.u32(1, 1);
+        })
+    }
+
     /// Rejects the packet with an ICMP error (port unreachable).
     pub fn reject(self, table: Family) -> Self {
         let (kind, code) = match table {

@@ -33,3 +33,6 @@ pub use message::Verdict;
 pub use monitor::{ForeignChange, Monitor};
 pub use set::{Data, DataType, Element, SetSpec, Value, concat, octets};
 pub use socket::Netfilter;
+
+#[cfg(test)]
+mod tests;

@@ -26,7 +26,7 @@ pub struct Config {
     pub masquerade_mark: u32,
     /// File that keeps the last rules for a start without an API server.
     pub state_file: Option<std::path::PathBuf>,
-    /// Whether Services are handled. Host ports, masquerading and the firewall don't depend on it.
+    /// Whether Services are handled. Host ports and masquerading don't depend on it.
     pub services: bool,
     /// Whether pods use the built-in network. Another one masquerades their connections itself.
     pub pod_network: bool,

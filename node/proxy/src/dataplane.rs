@@ -169,8 +169,11 @@ impl Dataplane {
         }
     }
 
-    /// Accepts packets of pods in the host's firewall.
+    /// Accepts packets of pods in the host's firewall, unless other programs handle all of them.
     fn open_firewall(&mut self) {
+        if !self.config.services && !self.config.pod_network {
+            return;
+        }
         let opened = firewall::open(&mut self.netfilter, self.config.cluster_cidr);
         self.firewall_failures.record(&opened);
     }

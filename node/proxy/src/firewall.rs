@@ -69,7 +69,9 @@ fn first_refusal(
         if let Some(name) = &rule.continues_in {
             let next = Chain { name: name.clone(), ..chain.clone() };
             let rules = netfilter.rules(&next)?;
-            refuses = first_refusal(netfilter, &next, &rules)?.is_some();
+            // Packets that return do get past the jump.
+            let end = rules.iter().position(|rule| rule.returns).unwrap_or(rules.len());
+            refuses = first_refusal(netfilter, &next, &rules[..end])?.is_some();
         }
         if refuses {
             return Ok(Some(rule.handle));

@@ -11,6 +11,7 @@ pub(crate) mod balancing;
 pub(crate) mod loopback;
 
 use crate::config::Config;
+use crate::plan::Protocol;
 use crate::table::Scope;
 use ipnet::IpNet;
 use nftables::{Batch, Data, DataType, Expressions, Hook, Meta, Register, SetSpec, Verdict};
@@ -127,6 +128,11 @@ impl<'a> Layout<'a> {
             batch.set(&set.spec(self.family));
         }
         batch.chain(REJECT_CHAIN);
+        // The kernel limits ICMP errors, and sends none after a redirect, which a client in the
+        // subnet of a load balancer's address causes. A stray segment must not reset its connection.
+        let tcp =
+            Expressions::new().meta(FIRST, Meta::Protocol).equal(FIRST, &[Protocol::Tcp as u8]);
+        batch.rule(REJECT_CHAIN, &tcp.new_connection(FIRST).reset());
         batch.rule(REJECT_CHAIN, &Expressions::new().reject(self.family.into()));
         self.add_nat_chains(batch);
         self.add_filter_chains(batch);

@@ -187,8 +187,9 @@ fn pods_pass_a_firewall_that_ends_in_a_reject_but_not_its_earlier_rules() {
         for end in ["counter reject", "jump zones; reject"] {
             nft(&format!(
                 "flush ruleset; table inet wall {{ chain public {{ log reject; }}; \
+                 chain allowed {{ iifname != two return; reject; }}; \
                  chain zones {{ iifname one goto public; goto public; }}; chain forward {{ \
-                 type filter hook forward priority 10; iifname two reject; {end}; }}; }}"
+                 type filter hook forward priority 10; jump allowed; {end}; }}; }}"
             ));
             let before = nft("list ruleset");
             assert_eq!(net.request(ONE, OUTSIDE, 8080).unwrap_err().kind(), ConnectionRefused);
