@@ -59,8 +59,11 @@ INTERVAL = 30
 DOWNTIME = 10
 # Errors of a client whose own connection ended with a master. The tests repeat no write, exec or plain watch.
 BROKEN_CONNECTION = re.compile(r"EOF|connection reset|connection lost|broken pipe|close 1006|Watch closed")
-# Error of a test that expects the score of a Guaranteed Pod, which only a process with CAP_SYS_RESOURCE can set.
-LOW_OOM_SCORE = re.compile(r"oom_score_adj value \d+ not equal to expected -997")
+# Errors that a machine causes if this command fails on it: without CAP_SYS_RESOURCE; without dummy interfaces.
+MACHINE_LIMITS = {
+    r"oom_score_adj value \d+ not equal to expected -997": "echo -997 >/proc/self/oom_score_adj",
+    r"type dummy.*Operation not supported": "unshare --net ip link add probe type dummy",
+}
 
 
 def images(cache: str) -> Path:
@@ -94,7 +97,7 @@ def run(context: Context) -> tuple[int, int]:
         directory = Path(context.directory, name)
         directory.mkdir()
         counts += run_suite(Context(context.binary, str(directory), context.cache, context.arguments), name)
-    return counts["passed"], counts.total() - counts["passed"] - counts["disconnected"] - counts["unprivileged"]
+    return counts["passed"], counts.total() - counts["passed"] - counts["disconnected"] - counts["unsupported"]
 
 
 def run_suite(context: Context, name: str) -> collections.Counter[str]:
@@ -158,9 +161,9 @@ def read_report(context: Context) -> dict[str, dict]:
     return {" ".join([*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]): spec for spec in specs}
 
 
-def may_lower_oom_score() -> bool:
-    probe = subprocess.run(["sh", "-c", "echo -997 >/proc/self/oom_score_adj"], capture_output=True, check=False)
-    return probe.returncode == 0
+def is_machine_limit(cause: str) -> bool:
+    probes = [probe for error, probe in MACHINE_LIMITS.items() if re.search(error, cause)]
+    return any(subprocess.run(["sh", "-c", probe], capture_output=True, check=False).returncode for probe in probes)
 
 
 def judge(test: str, spec: dict, suite: Suite) -> str:
@@ -168,8 +171,8 @@ def judge(test: str, spec: dict, suite: Suite) -> str:
     result, cause = spec.get("State", "not run"), spec.get("Failure", {}).get("Message", "")
     if result == "failed" and suite.kills_masters and BROKEN_CONNECTION.search(cause):
         result = "disconnected"
-    if result == "failed" and LOW_OOM_SCORE.search(cause) and not may_lower_oom_score():
-        result = "unprivileged"
+    if result == "failed" and is_machine_limit(cause):
+        result = "unsupported"
     if result != "passed":
         print(f"{result}: {test}\n    {' '.join(cause.split())[:600]}", flush=True)
     return result

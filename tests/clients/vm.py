@@ -152,7 +152,7 @@ def the_node_recovers_from_a_shutdown_that_fails(machine: Machine) -> None:
     directory = "/run/systemd/system/halt.target.d"
     machine.run(f"mkdir {directory} && cat >{directory}/refuse.conf", b"[Unit]\nRefuseManualStart=yes\n")
     logind = "org.freedesktop.login1 /org/freedesktop/login1 org.freedesktop.login1.Manager"
-    machine.run(f"systemctl daemon-reload && busctl call {logind} Halt b false")
+    machine.run(f"systemctl daemon-reload && busctl --timeout=120 call {logind} Halt b false")
     until("the agent reports it", lambda: "detected shutdown cancellation" in str(machine.get("events")))
     until("the node is Ready", lambda: condition_of(machine.get("/nodes/vm"), "Ready") == "True")
     until_inhibited(machine)
