@@ -103,9 +103,7 @@ async fn the_example_admits_labeled_clients_as_why_explains() -> Result<()> {
         answer.starts_with("allowed") && answer.contains("by policy/web (spec.ingress[0])"),
         "{answer}"
     );
-    assert!(
-        node.sh("nft list table inet trireme-policy").await?.contains("chain ingress/policy/web")
-    );
+    assert!(node.sh("nft list ruleset").await?.contains("chain ingress/policy/web"));
 
     ns.delete(POLICIES, "web").await?;
     until("the Pod is open", || client.reaches(&web, 81)).await;

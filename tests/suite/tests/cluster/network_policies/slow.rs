@@ -32,19 +32,19 @@ fn labeled(key: &str, value: &str) -> Value {
     json!({"matchLabels": {key: value}})
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn short_jobs_neither_leak_nor_lose_a_connection() -> Result<()> {
     require!(Containers);
     short_jobs("oci", 200).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rules_precede_containers_on_containerd() -> Result<()> {
     require!(Containers, Program("containerd"));
     short_jobs("cri", 8).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rules_precede_containers_on_docker() -> Result<()> {
     require!(Containers, Program("dockerd"));
     short_jobs("docker", 8).await
@@ -90,7 +90,7 @@ async fn short_jobs(runtime: &'static str, count: usize) -> Result<()> {
     cluster.stop().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn rules_outlast_agents_masters_and_firewall_reloads() -> Result<()> {
     require!(Containers, Program("nft"));
     let mut cluster = start("oci", &[]).await?;
@@ -101,6 +101,9 @@ async fn rules_outlast_agents_masters_and_firewall_reloads() -> Result<()> {
     )?;
     let (flow, to) =
         (client.netns.udp("0.0.0.0:0".parse()?).await, (server.addresses[0], 81).into());
+    let egress = json!([{"ports": [{"port": 80}]}]);
+    apply(&ns, "static", json!({"podSelector": labeled("app", "static"), "egress": egress}))
+        .await?;
     until("a flow is established", || echoes(&flow, to)).await;
     let ingress =
         json!([{"from": [{"podSelector": labeled("app", "client")}], "ports": [{"port": 80}]}]);
@@ -110,7 +113,8 @@ async fn rules_outlast_agents_masters_and_firewall_reloads() -> Result<()> {
     let is_filtered =
         || async { client.reaches(&server, 80).await && !client.reaches(&server, 81).await };
     let file = cluster.dir().join("node-1/data/network-policies.json");
-    until("the rules are saved", || async { file.exists() && is_filtered().await }).await;
+    let is_saved = || std::fs::read_to_string(&file).is_ok_and(|text| text.contains("\"from\""));
+    until("the rules are saved", || async { is_saved() && is_filtered().await }).await;
 
     let node = Netns::of_process(cluster.pid("node-1").await?)?;
     let leaked = server.accepted()[1];
@@ -134,14 +138,50 @@ async fn rules_outlast_agents_masters_and_firewall_reloads() -> Result<()> {
     until("the kernel has no rules, as after a reboot", || client.reaches(&server, 81)).await;
     cluster.host("start", "node-1").await?;
     until("the rules are back from the file", is_filtered).await;
+    assert_static_pod_is_filtered(&cluster, &client).await?;
 
     cluster.host("start", "master-1").await?;
-    until("the policy is deleted", || async { ns.delete(POLICIES, "server").await.is_ok() }).await;
+    let all = ns.path(POLICIES);
+    until("the policies are deleted", || async {
+        ns.client.request(Method::DELETE, &all, None).await.is_ok()
+    })
+    .await;
     until("rules and file are gone", || async {
         !file.exists() && client.reaches(&server, 81).await
     })
     .await;
     drop((server, client, node));
+    cluster.stop().await
+}
+
+async fn assert_static_pod_is_filtered(cluster: &Cluster, target: &Server) -> Result<()> {
+    let ip = target.addresses[0];
+    let script = format!("nc -w 1 {ip} 82; nc {ip} 80; {}", suite::SLEEP);
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": [shell(&script)]},
+        "metadata": {"namespace": "outages", "name": "static", "labels": {"app": "static"}}});
+    std::fs::write(cluster.dir().join("node-1/data/manifests/static.json"), pod.to_string())?;
+    until("the static Pod connects", || async { target.accepted()[0] > 0 }).await;
+    assert_eq!(target.accepted(), [1, 0, 0]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_that_enforces_no_policies_removes_their_table() -> Result<()> {
+    require!(Containers, Program("nft"));
+    let mut cluster = start("oci", &["--node-flag=--network-policy=false"]).await?;
+    let node = Netns::of_process(cluster.pid("node-1").await?)?;
+    cluster.host("kill", "node-1").await?;
+    node.sh("nft add table inet trireme-policy").await?;
+    cluster.host("start", "node-1").await?;
+    let ns = Namespace::create(&cluster, "open").await?;
+    apply(&ns, "all", json!({"podSelector": {}})).await?;
+    let (a, b) = tokio::try_join!(
+        Server::start(&ns, "a", "node-1", 80),
+        Server::start(&ns, "b", "node-2", 80)
+    )?;
+    until("the policy has no effect", || b.reaches(&a, 80)).await;
+    assert!(!node.sh("nft list tables").await?.contains("trireme-policy"));
+    drop((a, b, node));
     cluster.stop().await
 }
 
@@ -257,7 +297,7 @@ async fn compare(
 }
 
 /// With both IP families and through the tunnel. `SEED` selects other policies.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn why_agrees_with_packets_for_generated_policies() -> Result<()> {
     require!(Containers, Program("nft"));
     let mut cluster =
