@@ -3,6 +3,7 @@
 
 mod announcer;
 pub(crate) mod certificates;
+mod cloud_provider;
 pub(crate) mod container_runtime;
 mod logs;
 mod network_policy;
@@ -137,6 +138,8 @@ pub(crate) struct Args {
     oci: oci_runtime::OciArgs,
     #[command(flatten)]
     registration: registration::RegistrationArgs,
+    #[command(flatten)]
+    cloud: cloud_provider::CloudArgs,
     #[command(flatten)]
     shutdown: shutdown::ShutdownArgs,
     #[command(flatten)]
@@ -315,6 +318,7 @@ fn start_agent(
     config.self_fencing = self_fencing(args, config.profile)?;
     config.graceful_shutdown = args.shutdown.config()?;
     args.registration.apply(&mut config)?;
+    args.cloud.apply(&mut config);
     config.seccomp_default = args.oci.seccomp_default;
     config.max_pods = args.max_pods;
     config.resources = args.resources.config((!simulated).then(|| args.cgroup_parent.clone()))?;
@@ -443,6 +447,7 @@ fn fleet(
         config.profile = profile(&args.profile)?;
         config.self_fencing = self_fencing(args, config.profile)?;
         args.registration.apply(&mut config)?;
+        args.cloud.apply(&mut config);
         config.create_files = false;
         let shutdown = shutdown.clone();
         tasks.push(stdx::task::spawn("agent", async move {

@@ -93,7 +93,7 @@ impl HostProcess {
     ) -> Self {
         let (name, own, user) = match host.role {
             Role::Master => (&*host.name, master_flags(dir, cluster, host), &user.masters),
-            Role::Node if cluster.simulated() => (FLEET, fleet_flags(dir), &user.nodes),
+            Role::Node if cluster.simulated() => (FLEET, fleet_flags(dir, cluster), &user.nodes),
             Role::Node => (&*host.name, node_flags(dir, cluster, host), &user.nodes),
         };
         let flags = [&own[..], &engines::node_flags(dir, cluster, host), user].concat();
@@ -173,6 +173,9 @@ fn node_flags(dir: &Dir, cluster: &Cluster, host: &Host) -> Vec<String> {
 }
 
 /// Flags of the process with all simulated nodes.
-fn fleet_flags(dir: &Dir) -> Vec<String> {
-    vec![flag("fleet", dir.path().display()), flag("container-runtime", "simulated")]
+fn fleet_flags(dir: &Dir, cluster: &Cluster) -> Vec<String> {
+    let mut flags =
+        vec![flag("fleet", dir.path().display()), flag("container-runtime", "simulated")];
+    flags.extend(cluster.cloud.initializes_nodes().then(|| flag("cloud-provider", "external")));
+    flags
 }

@@ -10,6 +10,7 @@ use crate::node::{self, pod_network::NetworkArgs, registration::RegistrationArgs
 const PASSED_ON: &[&str] = &[
     "node-labels",
     "register-with-taints",
+    "provider-id",
     "system-reserved",
     "kube-reserved",
     "eviction-hard",

@@ -156,6 +156,9 @@ impl Machine {
         if bootstrap.exists() {
             own["bootstrap-kubeconfig"] = json!(bootstrap);
         }
+        if settings.cloud.initializes_nodes() {
+            own["cloud-provider"] = json!("external");
+        }
         if self.pki().join("apiserver.crt").exists() {
             let memory = nix::sys::sysinfo::sysinfo().map_or(0, |info| info.ram_total());
             own["kube-reserved"] = json!(master_reservation(memory));

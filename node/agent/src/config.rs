@@ -191,6 +191,10 @@ pub struct Config {
     pub labels: BTreeMap<String, String>,
     /// Taints with which the Node is registered.
     pub taints: Vec<Taint>,
+    /// Whether a cloud controller manager initializes the Node and owns its addresses.
+    pub external_cloud_provider: bool,
+    /// Identifier of the machine in its cloud.
+    pub provider_id: Option<String>,
     /// Overrides the capacity of the machine.
     pub capacity: BTreeMap<String, Quantity>,
     pub max_pods: u32,
@@ -234,6 +238,8 @@ impl Config {
             graceful_shutdown: None,
             labels: BTreeMap::new(),
             taints: Vec::new(),
+            external_cloud_provider: false,
+            provider_id: None,
             capacity: BTreeMap::new(),
             max_pods: 110,
             manifests: None,

@@ -122,7 +122,7 @@ async fn services_of_other_controllers_are_left_alone_until_they_are_handed_over
     rig.replace_leader();
     pass(200).await;
     assert_eq!(rig.api.list("services"), before);
-    service(&rig, "served", json!({"status": null}));
+    rig.api.merge("services", "served", json!({"status": null}));
     rig.api.delete("services", "overwritten");
     pass(1).await;
     assert_eq!(balancers(&rig), ["served"]);

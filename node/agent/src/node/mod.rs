@@ -2,6 +2,7 @@
 
 pub(crate) mod allocatable;
 pub(crate) mod cgroups;
+mod cloud_provider;
 pub(crate) mod conditions;
 pub(crate) mod fenced_pods;
 pub(crate) mod lease;

@@ -1,7 +1,7 @@
 //! Registration of the node, and the wait for its pod CIDR.
 
 use super::conditions::{Pressure, conditions};
-use super::{machine, object};
+use super::{cloud_provider, machine, object};
 use crate::config::Config;
 use crate::error::{Error, Result};
 use client::{Client, Informers, Patch, Selection};
@@ -101,7 +101,7 @@ async fn register_with_retry(
     }
 }
 
-/// Creates the Node, or adds missing labels to the existing one.
+/// Creates the Node, or adds missing labels and cloud settings to the existing one.
 async fn create_or_update(
     config: &Config,
     client: &Client,
@@ -111,11 +111,14 @@ async fn create_or_update(
     if let Some(node) = client.find::<Node>("", &config.name).await? {
         let labels = object::labels(config);
         let stored = node.metadata.labels.clone().unwrap_or_default();
-        if labels.iter().all(|(name, value)| stored.get(name) == Some(value)) {
+        let for_cloud = cloud_provider::patch(config, &node);
+        if for_cloud.is_none() && labels.iter().all(|(name, value)| stored.get(name) == Some(value))
+        {
             return Ok(node);
         }
-        let patch = Patch::Strategic(json!({"metadata": {"labels": labels}}));
-        return match client.patch("", &config.name, patch).await {
+        let mut patch = for_cloud.unwrap_or_default();
+        patch["metadata"]["labels"] = json!(labels);
+        return match client.patch("", &config.name, Patch::Strategic(patch)).await {
             // A webhook must not keep a known node from renewing its Lease.
             Err(error) if matches!(error.code(), 400 | 403 | 422 | 500) => {
                 let error = stdx::chain(&error);
@@ -138,6 +141,7 @@ async fn create_or_update(
         ..object::status(config, &capacity, &system_info, &[])
     };
     let mut node = object::node(config, status);
+    cloud_provider::prepare(config, &mut node);
     if let Some(pod_cidr) = pod_cidr {
         node.spec = Some(NodeSpec {
             pod_cidr: Some(pod_cidr.primary().to_string()),

@@ -2,7 +2,7 @@
 //! and regularly without a change.
 
 use super::conditions;
-use super::{object, registration};
+use super::{cloud_provider, object, registration};
 use crate::ctx::Ctx;
 use crate::error::Result;
 use crate::node::runtime_health::RuntimeHealth;
@@ -61,6 +61,7 @@ impl StatusReporter {
                 &self.ctx.devices.manager,
                 self.status(&mut health).await,
             );
+            let status = cloud_provider::report(&self.ctx.config, node.as_deref(), status);
             let is_due = overwritten.is_some()
                 || last_report.as_ref().is_none_or(|(last, at)| {
                     at.elapsed() >= profile.report_interval()
@@ -134,7 +135,7 @@ impl StatusReporter {
     async fn write(&self, status: &NodeStatus) -> Result<()> {
         let mut status = serde_json::to_value(status).unwrap_or_default();
         // Addresses are merged by type, which would keep an old address beside the new one.
-        if let Some(addresses) = status["addresses"].as_array_mut() {
+        if let Some(addresses) = status.get_mut("addresses").and_then(Value::as_array_mut) {
             addresses.insert(0, json!({"$patch": "replace"}));
         }
         if let Some(fields) = status.as_object_mut() {

@@ -6,6 +6,7 @@
 
 mod autoscaling;
 mod certificates;
+mod cloud;
 mod controllers;
 mod costly_requests;
 #[cfg(feature = "csi-driver")]

@@ -190,6 +190,8 @@ async fn check_masters(commit: &str) -> Result<()> {
             assert!(contains(now, value), "{kind} {name}: {field} was {value}, is {now}");
         }
     }
+    let leases = kubectl.stdout(&["get", "leases", "-n", "kube-system", "-o", "name"]).await?;
+    assert!(!leases.contains("cloud"), "an upgrade turns no cloud provider on: {leases}");
     let pid = nix::unistd::Pid::from_raw(i32::try_from(dev.id().context("a process ID")?)?);
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM)?;
     let ended = dev.wait().await?;
