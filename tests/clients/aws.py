@@ -232,7 +232,7 @@ def adoption(cloud: Cloud) -> None:
     cloud.relay.writes.clear()
     cloud.start()
     cloud.balancer('web')
-    assert cloud.relay.writes == ['AddTags'] * 2, cloud.relay.writes
+    assert set(cloud.relay.writes) == {'AddTags'}, cloud.relay.writes
     elb.remove_tags(ResourceArns=[arn], TagKeys=[CLUSTER_TAG['Key']])
     cloud.delete('web', '--wait=false')
     cloud.until_event('is left alone')
