@@ -82,7 +82,7 @@ fn all_warnings(pointer: &str, object: &Value) -> Vec<String> {
         warn(
             format!("{parent}/metadata/annotations"),
             &format!("[{key}]"),
-            "bandwidth is not limited",
+            "bandwidth is not limited, except on nodes with a CNI plugin for it",
         );
     }
     found

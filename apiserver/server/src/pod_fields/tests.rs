@@ -93,7 +93,7 @@ fn bandwidth_annotations_of_a_template_are_warned_about_once() {
         let spec = json!({"securityContext": {"seLinuxOptions": {}}});
         let object = json!({"template": {"metadata": {"annotations": {key: "1M"}}, "spec": spec}});
         let expected = format!(
-            "template.metadata.annotations[{key}]: has no effect in this cluster: bandwidth is not limited"
+            "template.metadata.annotations[{key}]: has no effect in this cluster: bandwidth is not limited, except on nodes with a CNI plugin for it"
         );
         assert_eq!(warnings("/template/spec", &object, None), [expected]);
         assert_eq!(warnings("/template/spec", &object, Some(&object)), [""; 0]);
