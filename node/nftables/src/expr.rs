@@ -285,7 +285,7 @@ impl Expressions {
         let loaded = self.add("fib", |m| {
             m.u32(1, scratch.number()).u32(2, NFT_FIB_RESULT_OIF).u32(3, SADDR_IIF_PRESENT);
         });
-        loaded.equal(scratch, &[0])
+        loaded.equal(scratch, &[0; 4])
     }
 
     /// Continues only for neighbour solicitations and advertisements that no router has forwarded. For `inet` tables.

@@ -141,7 +141,12 @@ fn an_updated_table_keeps_nothing_of_deleted_policies_and_can_be_removed() {
             let output =
                 std::process::Command::new("nft").args(["list", "ruleset"]).output().unwrap();
             assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
-            String::from_utf8(output.stdout).unwrap()
+            let listing = String::from_utf8(output.stdout).unwrap();
+            let load = format!("flush ruleset\n{listing}");
+            let loaded =
+                std::process::Command::new("nft").args(["--check", &load]).output().unwrap();
+            assert!(loaded.status.success(), "{loaded:?}");
+            listing
         };
         let (mut netfilter, mut table) = (Netfilter::open().unwrap(), Table::default());
         let mut batch = Batch::new(Family::Inet, TABLE);
