@@ -89,6 +89,25 @@ impl Netlink {
         }
     }
 
+    /// Removes all global addresses of an interface but one.
+    pub(crate) async fn remove_other_addresses(
+        &self,
+        index: u32,
+        kept: IpAddr,
+    ) -> Result<(), Error> {
+        let request = self.handle.address().get().set_link_index_filter(index);
+        let all = request.execute().try_collect::<Vec<_>>().await;
+        for address in all.map_err(Error::netlink("list addresses"))? {
+            if address.header.scope == AddressScope::Universe
+                && !address.attributes.contains(&AddressAttribute::Address(kept))
+            {
+                let removed = self.handle.address().del(address).execute().await;
+                removed.map_err(Error::netlink(format!("remove an address beside {kept}")))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds a permanent neighbour entry.
     pub(crate) async fn set_neighbour(
         &self,

@@ -78,6 +78,8 @@ impl Tunnel {
         }
         netlink.set_up(index).await?;
         netlink.add_address(index, range.network()).await?;
+        // Masquerading would take the address of an earlier pod range, to which no other node has a route.
+        netlink.remove_other_addresses(index, range.network()).await?;
         Ok(Self { index, address: range.network() })
     }
 

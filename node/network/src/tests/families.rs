@@ -113,6 +113,28 @@ async fn pods_reach_each_other_in_each_family_while_one_node_starts_and_stops_to
 }
 
 #[tokio::test]
+async fn tunnels_lose_the_addresses_of_earlier_pod_ranges() {
+    requirements::require!(Root);
+    let lab = Lab::dual_stack().await;
+    let network = lab.start("1", BOTH, Routing::Tunnel).await;
+    let pod_cidr = "10.244.3.0/24,fd44:3::/64".parse().unwrap();
+    let config = Config { pod_cidr, ..network.inner.config.clone() };
+    let peers = saved_peers::load(&network.inner.config).unwrap();
+    let addresses = lab
+        .on("h1", move || async move {
+            Network::new(config).await?.sync_routes(&peers).await?;
+            Netlink::open()?.subnets().await
+        })
+        .await;
+    let has = |ip: &str| addresses.iter().any(|one| one.addr().to_string() == ip);
+    assert_eq!(
+        ["10.244.1.0", "fd44:1::", "10.244.3.0", "fd44:3::"].map(has),
+        [false, false, true, true]
+    );
+    lab.remove().await;
+}
+
+#[tokio::test]
 async fn parts_that_are_turned_off_remove_their_routes_and_tunnels() {
     requirements::require!(Root);
     let lab = Lab::dual_stack().await;
