@@ -15,12 +15,13 @@ use crate::CLUSTER;
 const MANIFESTS: &[(&str, &str)] = &[
     ("web.yaml", "rollout status deployment/web"),
     ("network-policy.yaml", "get networkpolicy web"),
-    ("ingress/traefik.yaml", "rollout status deployment/traefik --namespace=traefik"),
-    ("ingress/web.yaml", "get ingress web"),
+    // Before Traefik: without root there is no pool, and only one Service gets port 80.
     (
         "load-balancer.yaml",
         "wait service/web-public --for=condition=trireme.dev/LoadBalancer --timeout=2m",
     ),
+    ("ingress/traefik.yaml", "rollout status deployment/traefik --namespace=traefik"),
+    ("ingress/web.yaml", "get ingress web"),
     ("postgres.yaml", "rollout status statefulset/postgres"),
     (
         "custom-resource/definition.yaml",

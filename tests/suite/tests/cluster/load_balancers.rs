@@ -86,6 +86,9 @@ async fn the_example_is_reachable_from_the_host_and_exposes_no_port_of_a_node() 
     serve(&ns, "node-1").await?;
     let address = until_assigned(&ns, "web-public").await[0];
     until_served(address, "node-1").await;
+    let from_pod = format!("timeout 5 wget -qO- http://{address}");
+    until("a Pod reaches the address", || async { ns.exec("node-1", &from_pod).await.is_ok() })
+        .await;
     ns.until_event("web-public", "Announcing", &address.to_string()).await;
     let node_port =
         kubectl(&ns, "get service web-public -o jsonpath={.spec.ports[0].nodePort}").await?;
