@@ -1,4 +1,4 @@
-"""Upstream's cloud controller manager for AWS, unmodified, with our masters and nodes. AWS is an emulator on loopback."""
+"""Upstream's cloud controller manager for AWS, unmodified, with our masters and nodes. AWS is an emulator."""
 import os
 import subprocess
 from pathlib import Path
@@ -97,7 +97,7 @@ def restart(_: Emulator, cluster: Cluster, __: Object) -> None:
 
 
 def route(aws: Emulator, cluster: Cluster, instance: Object) -> None:
-    cluster.until('the node is routed', lambda: condition_of(cluster.get('node', NODE), 'NetworkUnavailable') == 'False')
+    cluster.until('the route exists', lambda: condition_of(cluster.get('node', NODE), 'NetworkUnavailable') == 'False')
     routes = aws.ec2.describe_route_tables(RouteTableIds=[aws.route_table])['RouteTables'][0]['Routes']
     own = [one['DestinationCidrBlock'] for one in routes if one.get('InstanceId') == instance['InstanceId']]
     assert own == cluster.get('node', NODE)['spec']['podCIDRs'], routes
