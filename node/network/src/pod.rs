@@ -14,6 +14,7 @@ use crate::{
 };
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth};
+use netlink_packet_route::route::RouteProtocol;
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth};
 use std::{
     collections::HashSet,
@@ -162,7 +163,14 @@ async fn add_pod_address(netlink: &Netlink, index: u32, ip: IpAddr) -> Result<()
     netlink.add_address(index, ip).await?;
     let ((to, gateway), link) = (default_route(ip.family()), Some(index));
     netlink.set_neighbour(index, gateway, HOST_MAC).await?;
-    netlink.set_route("to the gateway", Route { link, ..Route::to(gateway) }.message()).await?;
     let default = Route { to, link, gateway: Some(gateway), source: Some(ip) };
-    netlink.set_route("default", default.message()).await
+    for (name, route) in
+        [("to the gateway", Route { link, ..Route::to(gateway) }), ("default", default)]
+    {
+        let mut message = route.message();
+        // A node that runs inside this pod would delete routes with this crate's protocol as outdated.
+        message.header.protocol = RouteProtocol::Static;
+        netlink.set_route(name, message).await?;
+    }
+    Ok(())
 }

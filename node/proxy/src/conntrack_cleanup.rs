@@ -11,7 +11,7 @@
 
 use crate::plan::{self, Backend, Frontend, Protocol};
 use crate::table::{Changes, Entry, Key, Scope, Table};
-use crate::{Error, metrics};
+use crate::{Error, host_addresses, metrics};
 use nftables::{Flow, Flows, Netfilter};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -94,14 +94,7 @@ impl StaleFlows {
 
 /// Addresses of the node, except loopback.
 fn local_addresses() -> Result<BTreeSet<IpAddr>, Error> {
-    let interfaces = nix::ifaddrs::getifaddrs().map_err(|errno| Error::Netlink {
-        action: "list the node's addresses".into(),
-        source: errno.into(),
-    })?;
-    let addresses = interfaces.filter_map(|one| one.address).filter_map(|address| {
-        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
-    });
+    let addresses = host_addresses::list()?.into_iter().map(|one| one.addr());
     Ok(addresses.filter(|address| !address.is_loopback()).collect())
 }
 

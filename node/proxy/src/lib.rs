@@ -13,6 +13,7 @@ mod dataplane;
 mod error;
 mod firewall;
 mod health;
+mod host_addresses;
 mod host_port;
 mod kernel_settings;
 mod layout;

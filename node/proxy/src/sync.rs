@@ -6,7 +6,7 @@ use crate::dataplane::Dataplane;
 use crate::health::Health;
 use crate::plan::{self, Owner, Rules};
 use crate::saved_rules::SavedRules;
-use crate::{Config, Error, HostPorts};
+use crate::{Config, Error, HostPorts, host_addresses};
 use client::{Change, Informer, Informers, Selection};
 use futures::future::BoxFuture;
 use k8s_openapi::api::{
@@ -143,25 +143,25 @@ impl Sync {
         loop {
             let listed = futures::future::join(self.services.synced(), self.slices.synced());
             tokio::select! {
-                            () = shutdown.triggered() => return Ok(()),
-                            () = self.changes.changed.notified() => pause_until(commit_at).await,
-                            () = tokio::time::sleep_until(audit_at) => {}
-                            () = self.changes.pods_complete.notified() => {
-                                self.changes.extend(std::mem::take(&mut old_pods));
-                            }
-                            _ = listed, if !is_listed => {
-                                old_services.extend(self.services.list().iter().map(|one| owner_of(one)));
-            old_services.insert(Owner::ServiceCidrs);
-            self.changes.extend(std::mem::take(&mut old_services));
-                                (is_listed, is_table_pending) = (true, true);
-                            }
-                            change = monitor.next() => {
-                                if change == ForeignChange::OwnTable {
-                                    dataplane.invalidate();
-                                }
-                                audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
-                            }
-                        }
+                () = shutdown.triggered() => return Ok(()),
+                () = self.changes.changed.notified() => pause_until(commit_at).await,
+                () = tokio::time::sleep_until(audit_at) => {}
+                () = self.changes.pods_complete.notified() => {
+                    self.changes.extend(std::mem::take(&mut old_pods));
+                }
+                _ = listed, if !is_listed => {
+                    old_services.extend(self.services.list().iter().map(|one| owner_of(one)));
+                    old_services.insert(Owner::ServiceCidrs);
+                    self.changes.extend(std::mem::take(&mut old_services));
+                    (is_listed, is_table_pending) = (true, true);
+                }
+                change = monitor.next() => {
+                    if change == ForeignChange::OwnTable {
+                        dataplane.invalidate();
+                    }
+                    audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
+                }
+            }
             let released = std::mem::take(&mut *self.changes.released.lock());
             let rules = Arc::new(self.take_changed(is_listed, has_saved_rules));
             // The first commit after the list replaces an inherited table, even without changes.
@@ -246,8 +246,10 @@ impl Sync {
     fn range_rules(&self) -> Rules {
         let objects = self.ranges.list();
         let ranges = objects.iter().filter_map(|one| one.spec.as_ref()?.cidrs.as_ref()).flatten();
+        let ranges = ranges.filter_map(|range| range.parse().ok());
         Rules {
-            service_ranges: ranges.filter_map(|range| range.parse().ok()).collect(),
+            // A node that a mistaken range cuts off from the masters might never see its deletion.
+            service_ranges: ranges.filter(host_addresses::is_outside_subnets).collect(),
             ..Rules::default()
         }
     }

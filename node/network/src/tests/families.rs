@@ -93,6 +93,8 @@ async fn pods_reach_each_other_in_each_family_while_one_node_starts_and_stops_to
             let a = lab.set_up_pod("h1", &lab.start("1", ips, routing).await, "a").await;
             let b = lab.set_up_pod("h2", &lab.start("2", ips, routing).await, "b").await;
             assert_eq!(a.ips.to_string(), expected);
+            let marked = lab.on("a", || async { Netlink::open()?.own_routes().await }).await;
+            assert!(marked.is_empty(), "a node in the pod would delete {marked:?}");
             for (source, target) in a.ips.iter().zip(b.ips.iter()) {
                 assert_eq!(
                     lab.connect("a", (target, lab.listen("b").await)).await.unwrap(),
