@@ -3,10 +3,9 @@
 use super::host_port;
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
-use crate::resource_list;
+use api::quantity::Quantity;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Map, Value, json};
 use stdx::PerFamily;
 
@@ -30,7 +29,7 @@ pub(super) fn capabilities(pod: &Pod, pod_cidr: PerFamily<IpNet>) -> Result<Map<
     for direction in ["ingress", "egress"] {
         let name = format!("kubernetes.io/{direction}-bandwidth");
         let Some(text) = annotations.get(&name) else { continue };
-        let rate = resource_list::integer_value(&Quantity(text.clone()));
+        let rate = text.parse::<Quantity>().map_or(0, Quantity::value);
         if !BANDWIDTHS.contains(&rate) {
             return Err(Error::Pod(format!(
                 "annotation {name} must be from 1k to 1P, not {text:?}"
