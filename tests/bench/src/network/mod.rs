@@ -1,5 +1,6 @@
 //! Benchmarks of the network, measured with real packets. `BENCH_PART=name` runs one part.
 
+mod address;
 mod namespace;
 mod policy;
 mod services;
@@ -12,8 +13,11 @@ use self::namespace::Namespace;
 type Part = fn() -> LocalBoxFuture<'static, Result<()>>;
 
 /// Parts by name. Each runs in a new network namespace.
-const PARTS: &[(&str, Part)] =
-    &[("policy", || Box::pin(policy::run())), ("services", || Box::pin(services::run()))];
+const PARTS: &[(&str, Part)] = &[
+    ("address", || Box::pin(address::run())),
+    ("policy", || Box::pin(policy::run())),
+    ("services", || Box::pin(services::run())),
+];
 
 /// Runs the parts, which print their figures.
 pub(crate) fn run() -> Result<()> {
