@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::sync::Arc;
 
 const CONDITION: &str = "NetworkUnavailable";
+const NO_ROUTE: &str = "NoRouteCreated";
 
 pub(crate) const DEF: Controller = Controller {
     names: ["node-route-controller", "route"],
@@ -21,7 +22,7 @@ pub(crate) const DEF: Controller = Controller {
     watch,
     start: |cloud| {
         cloud.provider.routes()?;
-        (cloud.config.configure_cloud_routes && !cloud.has_external_manager).then(|| Reconciler {
+        (!cloud.has_external_manager).then(|| Reconciler {
             queue: queue(cloud.config.route_reconciliation_period),
             workers: 1,
             reconcile: Arc::new(move |ctx, _| Box::pin(reconcile(cloud.clone(), ctx))),
@@ -82,6 +83,10 @@ fn stale<'a>(existing: &'a [Route], nodes: &[Arc<Node>], ranges: &[IpNet]) -> Ve
 
 async fn reconcile(cloud: Arc<Cloud>, ctx: Arc<Ctx>) -> Result<Action, Error> {
     let Some(routes) = cloud.provider.routes() else { return Ok(Action::AwaitChange) };
+    if !cloud.config.configure_cloud_routes {
+        clear_failures(&ctx).await?;
+        return Ok(Action::RequeueAfter(cloud.config.route_reconciliation_period));
+    }
     let ranges = &cloud.config.cluster_cidrs;
     let mut nodes = ctx.cache::<Node>().list();
     let mut listed = routes.list(&nodes).await;
@@ -142,7 +147,7 @@ async fn create_missing(
 async fn set_condition(ctx: &Ctx, node: &Node, is_routed: bool) -> Result<(), Error> {
     let (status, reason, message) = match is_routed {
         true => ("False", "RouteCreated", "RouteController created a route"),
-        false => ("True", "NoRouteCreated", "RouteController failed to create a route"),
+        false => ("True", NO_ROUTE, "RouteController failed to create a route"),
     };
     let mut current = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     if current.any(|one| {
@@ -162,4 +167,20 @@ async fn set_condition(ctx: &Ctx, node: &Node, is_routed: bool) -> Result<(), Er
         last_transition_time: Some(Time(ctx.now())),
     });
     ctx.update_status(&key(), &node).await.map(drop)
+}
+
+/// Removes the conditions about missing routes once routes are turned off. Their taint would keep Pods away for ever.
+async fn clear_failures(ctx: &Ctx) -> Result<(), Error> {
+    let is_failure =
+        |one: &NodeCondition| one.type_ == CONDITION && one.reason.as_deref() == Some(NO_ROUTE);
+    for node in ctx.cache::<Node>().list() {
+        if node.status.iter().flat_map(|status| status.conditions.iter().flatten()).any(is_failure)
+        {
+            let mut node = Node::clone(&node);
+            let conditions = node.status.get_or_insert_default().conditions.get_or_insert_default();
+            conditions.retain(|one| !is_failure(one));
+            ctx.update_status(&key(), &node).await?;
+        }
+    }
+    Ok(())
 }

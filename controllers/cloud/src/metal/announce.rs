@@ -11,7 +11,7 @@ use announcer::{Held, Plan};
 use client::events::{Recorder, Type};
 use client::{Change, Informer, Informers};
 use futures::future::BoxFuture;
-use k8s_openapi::api::core::v1::{Node, Service};
+use k8s_openapi::api::core::v1::{Node, NodeAddress, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::path::{Path, PathBuf};
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
@@ -81,7 +81,9 @@ impl View {
             service.is_some_and(|service| nodes::is_local(&service))
         });
         notify(&self.nodes, &changed, shutdown, |change| {
-            let state = |node: &Node| (nodes::is_ready(node), is_target(node));
+            fn state(node: &Node) -> (bool, bool, &[NodeAddress]) {
+                (nodes::is_ready(node), is_target(node), crate::node::addresses(node))
+            }
             !matches!(change, Change::Updated { old, new } if state(old) == state(new))
         });
         tokio::join!(self.services.synced(), self.slices.synced(), self.nodes.synced());
@@ -99,6 +101,7 @@ impl View {
     fn plan(&self, old: &Plan) -> Plan {
         let addresses: Held =
             self.services.list().iter().flat_map(|one| self.addresses(one)).collect();
+        let addresses = without_nodes(addresses, &self.nodes.list());
         if addresses.is_empty()
             || self.nodes.get("", &self.name).is_none_or(|node| !is_target(&node))
         {
@@ -145,6 +148,16 @@ impl View {
             old = new;
         }
     }
+}
+
+/// A node may get an address after a Service did, and an announcement would divert all of that machine's traffic.
+pub(super) fn without_nodes(mut addresses: Held, all: &[Arc<Node>]) -> Held {
+    if !addresses.is_empty() {
+        for address in all.iter().flat_map(|node| nodes::addresses(node)) {
+            addresses.remove(&address);
+        }
+    }
+    addresses
 }
 
 fn notify<K: client::Kind>(

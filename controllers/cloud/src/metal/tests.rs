@@ -162,3 +162,10 @@ fn ports_of_the_machines_and_of_other_services_are_refused_on_the_nodes() {
         "",
     );
 }
+
+#[test]
+fn the_address_of_a_node_is_never_announced() {
+    let [of_node, free] = [3, 9].map(|last| std::net::IpAddr::from([10u8, 0, 0, last]));
+    let left = super::announce::without_nodes([of_node, free].into(), &cluster(json!({})).nodes);
+    assert_eq!(Vec::from_iter(left), [free]);
+}

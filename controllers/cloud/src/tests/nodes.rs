@@ -172,3 +172,22 @@ async fn a_stale_cache_deletes_no_route() {
     pass(11).await;
     assert_eq!(rig.cloud.lock().routes, routes);
 }
+
+#[tokio::test(start_paused = true)]
+async fn turning_routes_off_frees_the_nodes_without_one_and_changes_no_route() {
+    let mut rig = Rig::start();
+    let routes = vec![route("10.244.9.0/24", RouteTarget::Other)];
+    rig.cloud.lock().routes.clone_from(&routes);
+    rig.cloud.lock().error = Some(Error::Failed("quota".into()));
+    routed_node(&rig, "a");
+    pass(1).await;
+    assert_eq!(rig.api.get("nodes", "a")["status"]["conditions"][1]["reason"], "NoRouteCreated");
+    rig.configure_cloud_routes = false;
+    rig.replace_leader();
+    pass(1).await;
+    rig.cloud.lock().error = None;
+    pass(11).await;
+    let ready = json!([{"type": "Ready", "status": "True"}]);
+    assert_eq!(rig.api.get("nodes", "a")["status"]["conditions"], ready);
+    assert_eq!(rig.cloud.lock().routes, routes);
+}

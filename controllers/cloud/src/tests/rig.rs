@@ -11,6 +11,8 @@ use stdx::Shutdown;
 pub(super) struct Rig {
     pub api: Arc<Api>,
     pub cloud: Arc<Mutex<fake::State>>,
+    /// Setting of the next leader.
+    pub configure_cloud_routes: bool,
     term: Shutdown,
 }
 
@@ -21,7 +23,12 @@ pub(super) async fn pass(seconds: u64) {
 
 impl Rig {
     pub(super) fn start() -> Self {
-        let mut rig = Self { api: Arc::default(), cloud: Arc::default(), term: Shutdown::new() };
+        let mut rig = Self {
+            api: Arc::default(),
+            cloud: Arc::default(),
+            configure_cloud_routes: true,
+            term: Shutdown::new(),
+        };
         fake::CLOUD.set(rig.cloud.clone());
         rig.api.merge("namespaces", "kube-system", json!({}));
         rig.replace_leader();
@@ -35,7 +42,7 @@ impl Rig {
             cloud_config: String::new(),
             cluster_name: "test".into(),
             cluster_cidrs: vec!["10.244.0.0/16".parse().unwrap()],
-            configure_cloud_routes: true,
+            configure_cloud_routes: self.configure_cloud_routes,
             controllers: vec!["*".into()],
             lease: LEASE.into(),
             concurrent_node_syncs: 1,
