@@ -63,7 +63,6 @@ fn run(cli: cli::Cli) -> anyhow::Result<()> {
     process_setup::apply(&cli.process)?;
     cli.init_log();
     runtime::open_files::raise();
-    stdx::tls::install_provider();
     let runtime = stdx::runtime::new()?;
     let outcome = runtime.block_on(cli.command.run());
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);

@@ -22,12 +22,13 @@ pub(crate) struct ProcessFlags {
     pub detached: bool,
 }
 
-/// Enters the network namespace and sets the parent-death signal.
+/// Enters the network namespace, and sets the parent-death signal and the provider of TLS.
 ///
 /// Also disables transparent huge pages, which multiply the memory of a heap with many small objects. Child processes
 /// inherit this; the container shim reverts it.
 pub(crate) fn apply(flags: &ProcessFlags) -> Result<()> {
     let _ = nix::sys::prctl::set_thp_disable(true);
+    stdx::tls::install_provider();
     if let Some(parent) = flags.die_with {
         nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)
             .context("setting the parent-death signal")?;
