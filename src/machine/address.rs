@@ -30,7 +30,28 @@ fn route_source(other: IpAddr) -> Option<IpAddr> {
     socket.connect(SocketAddr::new(other, 9)).ok()?;
     let own = socket.local_addr().ok()?.ip();
     let needs_scope = matches!(own, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    (!own.is_loopback() && !own.is_unspecified() && !needs_scope).then_some(own)
+    (!own.is_loopback() && !own.is_unspecified() && !needs_scope).then(|| match own {
+        IpAddr::V4(_) => own,
+        IpAddr::V6(ip) => {
+            let listing = std::fs::read_to_string("/proc/thread-self/net/if_inet6");
+            stable_address(ip, &listing.unwrap_or_default()).into()
+        }
+    })
+}
+
+/// Replaces a temporary address (RFC 8981), which expires within days, by a stable one of its /64 if `if_inet6` has one.
+fn stable_address(source: Ipv6Addr, if_inet6: &str) -> Ipv6Addr {
+    use nix::libc::{IFA_F_DADFAILED, IFA_F_DEPRECATED, IFA_F_TEMPORARY, IFA_F_TENTATIVE};
+    const UNSUITABLE: u32 = IFA_F_TEMPORARY | IFA_F_DADFAILED | IFA_F_DEPRECATED | IFA_F_TENTATIVE;
+    let all = if_inet6.lines().filter_map(|line| {
+        let mut fields = line.split_whitespace();
+        let ip = Ipv6Addr::from(u128::from_str_radix(fields.next()?, 16).ok()?);
+        Some((ip, u32::from_str_radix(fields.nth(3)?, 16).ok()?))
+    });
+    let stable = all.filter(|(ip, flags)| {
+        flags & UNSUITABLE == 0 && ip.segments()[..4] == source.segments()[..4]
+    });
+    stable.map(|(ip, _)| ip).min_by_key(|ip| (*ip != source, *ip)).unwrap_or(source)
 }
 
 /// Whether services of this machine can listen on an address.
@@ -47,6 +68,20 @@ pub(super) async fn accepts_connections(address: SocketAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stable_address_of_the_same_network_replaces_a_temporary_one() {
+        let listing = "fd010000000000000000000000000001 02 40 00 01 eth0
+            fd010000000000000000000000000002 02 40 00 20 eth0
+            fd010000000000000000000000000003 02 40 00 00 eth0
+            fd010000000000000000000000000004 02 40 00 80 eth0
+            fd020000000000000000000000000001 03 40 00 01 eth1";
+        for (source, expected) in
+            [("fd01::1", "fd01::3"), ("fd01::4", "fd01::4"), ("fd02::1", "fd02::1")]
+        {
+            assert_eq!(stable_address(source.parse().unwrap(), listing).to_string(), expected);
+        }
+    }
 
     #[test]
     fn the_detected_address_is_never_loopback() {

@@ -4,13 +4,13 @@ use crate::{
     Config, Error,
     link::{Netlink, set_sysctl, set_sysctl_if_supported},
     netns,
-    route::{Route, overlaps},
+    route::{ROUTE_PROTOCOL, Route, overlaps},
     state::is_pod_interface,
     tunnel,
 };
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use netlink_packet_route::link::LinkAttribute;
+use netlink_packet_route::{link::LinkAttribute, route::RouteHeader};
 use std::{collections::HashSet, net::IpAddr, path::Path};
 use stdx::{HasFamily, IpFamily};
 
@@ -74,11 +74,17 @@ pub(crate) async fn sync_routes(
         required.extend(config.usable_ranges()?.iter().map(Route::to));
     }
     let knows_services = service_cidrs.is_some() || config.service_cidr.is_none();
+    let mut uplinks = Vec::new();
+    for ip in config.node_ip.iter() {
+        uplinks.extend(uplink(netlink, ip).await.ok());
+    }
     let (mut existing, mut result) = (Vec::new(), Ok(()));
     for message in netlink.own_routes().await? {
         let route = Route::parse(&message);
-        let is_to_pods =
-            route.gateway.is_some() || route.to.prefix_len() == route.to.max_prefix_len();
+        // A ServiceCIDR can be a single address too.
+        let is_on_uplink = route.link.is_some_and(|link| uplinks.contains(&link));
+        let is_to_pods = route.gateway.is_some()
+            || (route.to.prefix_len() == route.to.max_prefix_len() && !is_on_uplink);
         if required.contains(&route) {
             existing.push(route);
         } else if !is_to_pods && (route.link.is_none() || knows_services) {
@@ -105,6 +111,12 @@ async fn service_routes(
     taken.extend(config.cluster_cidr.iter());
     let added =
         added.iter().copied().filter(|range| !taken.iter().any(|other| overlaps(*range, *other)));
+    let mut foreign = netlink.all_routes().await?;
+    foreign.retain(|one| {
+        one.header.protocol != ROUTE_PROTOCOL && one.header.table == RouteHeader::RT_TABLE_MAIN
+    });
+    let added =
+        added.filter(|range| !foreign.iter().any(|one| Route::parse(one).to == range.trunc()));
     let ranges: HashSet<_> = own.iter().chain(added).collect();
     let mut routes = Vec::new();
     for ip in config.node_ip.iter() {

@@ -155,18 +155,22 @@ impl Netlink {
     }
 
     pub(crate) async fn routes(&self, protocol: RouteProtocol) -> Result<Vec<RouteMessage>, Error> {
+        let mut routes = self.all_routes().await?;
+        routes.retain(|one| one.header.protocol == protocol);
+        Ok(routes)
+    }
+
+    pub(crate) async fn all_routes(&self) -> Result<Vec<RouteMessage>, Error> {
         let mut found = Vec::new();
         for request in [
             RouteMessageBuilder::<Ipv4Addr>::new().build(),
             RouteMessageBuilder::<Ipv6Addr>::new().build(),
         ] {
             // A kernel without IPv6 responds with the routes of all families.
-            let wanted = (request.header.address_family, protocol);
+            let wanted = request.header.address_family;
             let all = self.handle.route().get(request).execute().try_collect::<Vec<_>>().await;
             let all = all.map_err(Error::netlink("list routes"))?.into_iter();
-            found.extend(
-                all.filter(|one| (one.header.address_family, one.header.protocol) == wanted),
-            );
+            found.extend(all.filter(|one| one.header.address_family == wanted));
         }
         Ok(found)
     }

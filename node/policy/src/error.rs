@@ -14,3 +14,24 @@ pub enum Error {
     #[error("{0}")]
     Pending(String),
 }
+
+/// Explains the failed creation of a table that checks sources: for an unknown expression, the kernel says only ENOENT.
+pub(crate) fn name_module(mut error: nftables::Error) -> nftables::Error {
+    if error.source.kind() == std::io::ErrorKind::NotFound {
+        error.action.push_str(" (run `modprobe nft_fib_inet`, or set --network-policy=false)");
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{NotFound, PermissionDenied};
+
+    #[test]
+    fn only_an_unknown_expression_names_the_module() {
+        for (kind, expected) in [(NotFound, true), (PermissionDenied, false)] {
+            let error = nftables::Error { action: "add a rule".into(), source: kind.into() };
+            assert_eq!(super::name_module(error).to_string().contains("nft_fib_inet"), expected);
+        }
+    }
+}

@@ -206,7 +206,10 @@ impl Sync {
             (self.kernel, retry_delay) = (Kernel::Current(table), RETRY_DELAY);
         }
         let is_empty = batch.is_empty();
-        let result = self.netfilter.commit(batch);
+        let checks_sources = self.network.is_some() && !retry_delay.is_zero();
+        let explain =
+            if checks_sources { crate::error::name_module } else { std::convert::identity };
+        let result = self.netfilter.commit(batch).map_err(explain);
         self.failures.record(&result);
         if let Err(error) = &result {
             self.kernel = Kernel::invalid(retry_delay, stdx::chain(error));

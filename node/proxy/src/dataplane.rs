@@ -127,7 +127,10 @@ impl Dataplane {
 
     /// Deletes the flows to former endpoints, and those of addresses that pods have released.
     pub(crate) fn delete_stale_flows(&mut self, released: &BTreeSet<IpAddr>) {
-        let deleted = self.stale_flows.delete(&mut self.netfilter, &self.table, released);
+        // The flows of frontends wait for their commit, or the old rules would create them again.
+        let mut none = StaleFlows::default();
+        let stale = if self.is_trusted() { &mut self.stale_flows } else { &mut none };
+        let deleted = stale.delete(&mut self.netfilter, &self.table, released);
         self.flow_failures.record(&deleted);
     }
 

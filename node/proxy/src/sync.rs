@@ -287,10 +287,11 @@ struct Work {
 
 impl Work {
     fn run(self, dataplane: &mut Dataplane) -> Result<(), Error> {
-        if self.is_changed || !dataplane.is_trusted() {
-            dataplane.apply(&self.rules)?;
-        }
+        let needs_commit = self.is_changed || !dataplane.is_trusted();
+        let applied = if needs_commit { dataplane.apply(&self.rules) } else { Ok(()) };
+        // Also after a failure: by the next attempt, other pods may have the addresses.
         dataplane.delete_stale_flows(&self.released);
+        applied?;
         if self.is_audit_due { dataplane.audit() } else { Ok(()) }
     }
 }

@@ -129,11 +129,20 @@ impl Plugins {
     /// Disconnects a pod. Succeeds if it is unknown.
     pub async fn delete(&self, uid: &str) -> Result<(), Error> {
         let Some(record) = self.load(uid)? else { return Ok(()) };
-        if let Err(error) = self.run_delete(&record.list, &record).await {
-            // The pod must not depend forever on a configuration that was wrong, or whose plugins are gone.
-            let current = self.list().ok().filter(|list| *list != record.list).ok_or(error)?;
-            self.run_delete(&current, &record).await?;
+        let mut result = self.run_delete(&record.list, &record).await;
+        // The pod must not depend forever on a configuration that was wrong, or whose plugins are gone.
+        if result.is_err()
+            && let Some(current) = self.list().ok().filter(|list| *list != record.list)
+        {
+            result = self.run_delete(&current, &record).await;
         }
+        if let Err(Error::Plugin { message, .. }) = &mut result {
+            *message = format!(
+                "{message}; repair the plugin, or remove {} to skip its cleanup",
+                self.path(uid).display()
+            );
+        }
+        result?;
         fs::remove_file(self.path(uid)).map_err(Error::io("remove", self.path(uid)))
     }
 

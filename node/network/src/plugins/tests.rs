@@ -122,6 +122,17 @@ async fn a_failed_del_is_repeated_until_the_configuration_is_corrected() {
 }
 
 #[tokio::test]
+async fn a_del_without_its_plugin_names_the_file_to_remove() {
+    let node = Node::new();
+    node.add().await.unwrap();
+    node.take("b");
+    let error = node.plugins().delete("u").await.unwrap_err().to_string();
+    assert!(error.ends_with("/cni/u.json to skip its cleanup"), "{error}");
+    node.take("cni/u.json");
+    node.plugins().delete("u").await.unwrap();
+}
+
+#[tokio::test]
 async fn an_interrupted_add_is_undone_before_the_next() {
     let node = Node::new();
     node.write("b.ADD", r#"rm "$0.ADD"; sleep 100"#);

@@ -157,7 +157,15 @@ async fn parts_that_are_turned_off_remove_their_routes_and_tunnels() {
 async fn routes_follow_service_cidrs_except_those_that_overlap_the_hosts_network() {
     requirements::require!(Root);
     let lab = Lab::dual_stack().await;
+    lab.on("h1", || async {
+        let mut foreign =
+            crate::route::Route::to("fd98::/112".parse::<ipnet::IpNet>().unwrap()).message();
+        foreign.header.protocol = netlink_packet_route::route::RouteProtocol::Static;
+        Netlink::open()?.set_route("of the operator", foreign).await
+    })
+    .await;
     for (ranges, added) in [
+        (Some("fd98::/112 fd99::1/128"), " fd99::1/128"),
         (Some("fd97::/112 fd77::/64 10.97.0.0/24"), " fd97::/112"),
         (None, " fd97::/112"),
         (Some(""), ""),

@@ -314,3 +314,25 @@ fn a_proxy_without_services_removes_their_rules_and_keeps_masquerading() {
         assert!(nft("list ruleset").contains("ip daddr != 10.244.0.0/16 masquerade"));
     });
 }
+
+#[test]
+fn flows_of_released_addresses_are_deleted_although_the_commit_fails() {
+    in_namespace(|| {
+        use crate::tests::{BOTH, apply, node, rules, web_service};
+        let mut dataplane = node();
+        apply(&mut dataplane, "default/web", rules(web_service(), &BOTH));
+        std::net::UdpSocket::bind("10.244.0.1:0").unwrap().send_to(b"?", "10.244.0.2:9").unwrap();
+        nft("flush ruleset");
+        let mut netfilter = nftables::Netfilter::open().unwrap();
+        let mut flows = || netfilter.flows(stdx::IpFamily::V4, nftables::Flows::All).unwrap().len();
+        assert_eq!(flows(), 1);
+        let work = Work {
+            rules: Arc::new([(Owner::Service("default/web".into()), Rules::default())].into()),
+            is_changed: true,
+            released: [IpAddr::from([10, 244, 0, 1])].into(),
+            is_audit_due: false,
+        };
+        work.run(&mut dataplane).unwrap_err();
+        assert_eq!(flows(), 0);
+    });
+}
