@@ -69,6 +69,7 @@ impl State {
     fn next_patch(&mut self) -> Option<(PodStatus, Value)> {
         let Phase::Writing { status, is_urgent } = &mut self.phase else { return None };
         *is_urgent = false;
+        keep_transition_times(status, &self.stored.1);
         let status = PodStatus::clone(status);
         if self.written.as_ref() != Some(&status)
             && let Some(patch) = diff(&self.stored.1, &status)
@@ -77,6 +78,18 @@ impl State {
         }
         self.phase = Phase::Idle;
         None
+    }
+}
+
+/// Gives unchanged conditions their stored times. The worker takes them from its watch, which lags: two writes with
+/// different times would bring each other back for ever.
+fn keep_transition_times(status: &mut PodStatus, stored: &PodStatus) {
+    for condition in status.conditions.iter_mut().flatten() {
+        let mut known = stored.conditions.iter().flatten();
+        let same = known.find(|old| old.type_ == condition.type_ && old.status == condition.status);
+        if let Some(since) = same.and_then(|same| same.last_transition_time.clone()) {
+            condition.last_transition_time = Some(since);
+        }
     }
 }
 
@@ -275,5 +288,18 @@ mod tests {
         writer.flushed().await;
         let stored = api.get("pods", "default", "web").unwrap();
         assert_eq!(stored["status"], json!({"phase": "Running", "message": "m"}));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn another_transition_time_alone_is_not_written() {
+        let api = Api::new();
+        let writer = writer(&api, "u", "u");
+        for since in ["2026-01-01T00:00:01Z", "2026-01-01T00:00:02Z"] {
+            let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": since});
+            writer.write(serde_json::from_value(json!({"conditions": [ready]})).unwrap(), true);
+            writer.flushed().await;
+        }
+        let stored = api.get("pods", "default", "web").unwrap();
+        assert_eq!(stored["metadata"]["resourceVersion"], "2", "created and patched once");
     }
 }
