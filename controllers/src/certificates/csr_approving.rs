@@ -21,6 +21,7 @@ use k8s_openapi::api::{
     certificates::v1::CertificateSigningRequest,
     core::v1::{ConfigMap, Node},
     discovery::v1::EndpointSlice,
+    networking::v1::ServiceCIDR,
 };
 use serde_json::{Value, json};
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -42,6 +43,7 @@ fn watch(watch: &mut Watch<'_>) {
     watch.primary::<CertificateSigningRequest>();
     watch.reads::<Node>();
     watch.reads::<EndpointSlice>();
+    watch.reads::<ServiceCIDR>();
     // A former master may join as a node before its names are released.
     watch.maps::<ConfigMap>(|ctx, map| {
         if Key::of(map) != Key::new(serving_names::NAMESPACE, serving_names::NAME) {
@@ -232,6 +234,10 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     if object.spec.signer_name == signers::KUBELET_SERVING {
         let mut services = vec![ctx.config.service_cidr];
         services.extend(ctx.config.secondary_service_cidr);
+        for added in ctx.cache::<ServiceCIDR>().list() {
+            let ranges = added.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
+            services.extend(ranges.filter_map(|range| range.parse::<IpNet>().ok()));
+        }
         match owner_of_names(&request, &ctx.cache::<Node>().list(), &api_servers(&ctx), &services) {
             Names::Own => {}
             Names::Unknown => return Ok(retry(&ctx, &object)),
