@@ -58,7 +58,9 @@ FLAGS = [
 INTERVAL = 30
 DOWNTIME = 10
 # Errors of a client whose own connection ended with a master. The tests repeat no write, exec or plain watch.
-BROKEN_CONNECTION = re.compile(r"EOF|connection reset|connection lost|broken pipe|close 1006|Watch closed")
+BROKEN_CONNECTION = re.compile(
+    r"EOF|connection reset|connection lost|broken pipe|close 1006|Watch closed|watch channel should not close"
+)
 # Errors that a machine causes if this command fails on it: without CAP_SYS_RESOURCE; without dummy interfaces.
 MACHINE_LIMITS = {
     r"oom_score_adj value \d+ not equal to expected -997": "echo -997 >/proc/self/oom_score_adj",
@@ -129,6 +131,8 @@ def start(context: Context, options: list[str], test_options: list[str]) -> subp
     directory = Path(context.directory)
     (directory / "report.json").unlink(missing_ok=True)
     command = [PROGRAMS / "ginkgo", "--no-color", "--silence-skips", "--json-report=report.json", *options]
+    # The interceptor would swallow the trace of a test that crashes its process.
+    command += ["--output-interceptor-mode=none"]
     command += [f"--output-dir={directory}", PROGRAMS / "e2e.test", "--", "--provider=skeleton", "--num-nodes=2"]
     command += [f"--kubectl-path={PROGRAMS / 'kubectl'}", f"--e2e-output-dir={directory}", *test_options]
     environment = {**os.environ, "KUBECACHEDIR": str(directory / "kubectl-cache")}
@@ -157,6 +161,8 @@ def follow(context: Context, tests: subprocess.Popen, cluster: Cluster, suite: S
 def read_report(context: Context) -> dict[str, dict]:
     """Ginkgo's report of each test, by name."""
     suites = json.loads(Path(context.directory, "report.json").read_text())
+    if not suites:
+        raise RuntimeError(f"a process of the tests has crashed; the results are in {context.directory}/output.txt")
     specs = [spec for suite in suites for spec in suite["SpecReports"] or [] if spec["LeafNodeType"] == "It"]
     return {" ".join([*(spec["ContainerHierarchyTexts"] or []), spec["LeafNodeText"]]): spec for spec in specs}
 
