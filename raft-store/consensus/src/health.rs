@@ -94,7 +94,11 @@ impl HealthMonitor {
         let others = membership.nodes().map(|(id, _)| *id).filter(|id| *id != self.replica.id);
         let exchanges = others.map(|id| async move { (id, self.exchange(id).await) });
         for (id, message) in join_all(exchanges).await {
-            let Some(message) = message else { continue };
+            let Some(message) = message else {
+                // The last report of a silent member must not make it the next leader.
+                reports.fsync_p99.remove(&id);
+                continue;
+            };
             match message.fsync_p99_us {
                 0 => reports.fsync_p99.remove(&id),
                 micros => reports.fsync_p99.insert(id, Duration::from_micros(micros)),

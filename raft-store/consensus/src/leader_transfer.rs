@@ -40,7 +40,10 @@ impl LeaderTransfers {
         let deadline = Instant::now() + TRANSFER_TIMEOUT;
         let mut leadership = self.replica.watch_leadership();
         loop {
-            if self.replica.raft.trigger().transfer_leader(successor).await.is_err() {
+            // A leader accepts no proposals once a transfer has begun, even if nobody takes over.
+            if self.peers.is_connected(successor)
+                && self.replica.raft.trigger().transfer_leader(successor).await.is_err()
+            {
                 return Err(Error::Stopped);
             }
             let done = leadership.wait_for(|now| now.leader == Some(successor));

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, propose_until_done};
+use super::cluster::{Cluster, propose_until_done, wait_until};
 use crate::{Error, member_id};
 
 /// Asserts that a member has applied each proposal once, and all acknowledged ones.
@@ -181,4 +181,18 @@ async fn only_the_leader_transfers_leadership_and_only_to_voters() {
     assert!(cluster.handle(follower).transfer_leader(to).await.is_err());
     let unknown = member_id(&["http://nowhere:1".to_owned()], "x");
     assert!(cluster.handle(leader).transfer_leader(unknown).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_to_a_dead_member_leaves_the_leader_in_place() {
+    let mut cluster = Cluster::start(3).await;
+    let dead = cluster.id(2);
+    cluster.kill(2).await;
+    cluster.propose_until_done(0, "first").await;
+    let leader = cluster.handle(cluster.leader().await);
+    wait_until("the connection is broken", || leader.connected_for(dead).is_none()).await;
+    let term = leader.status().term;
+    assert!(leader.transfer_leader(dead).await.is_err());
+    cluster.propose_until_done(0, "second").await;
+    assert_eq!(leader.status().term, term);
 }
