@@ -75,3 +75,25 @@ async fn a_new_image_ends_the_back_off() {
     node.api.put("pods", pod);
     node.until("web", |status| status.to_string().contains("back-off 10s").then_some(())).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_change_of_the_image_leaves_the_pod_ready() {
+    let node = Node::start("quick-change");
+    node.create_pod("web", long_running());
+    node.until("web", |status| is_true(status, "Ready").then_some(())).await;
+    let mut pod = node.api.get("pods", "default", "web").unwrap();
+    pod["spec"]["containers"][0]["image"] = "web:2".into();
+    node.api.put("pods", pod);
+    let version = || -> u64 {
+        let pod = node.api.get("pods", "default", "web").unwrap();
+        pod["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()
+    };
+    let changed = version();
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    assert_eq!(version(), changed, "no status is written during the replacement");
+    let is_replaced = |status: &Value| {
+        assert!(is_true(status, "Ready"), "{status}");
+        (status["containerStatuses"][0]["restartCount"] == 1).then_some(())
+    };
+    node.until("web", is_replaced).await;
+}

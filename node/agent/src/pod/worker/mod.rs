@@ -42,6 +42,9 @@ use tracing::Instrument;
 
 /// Time without steps after a step has failed.
 const FAILED_STEP_DELAY: Duration = Duration::from_secs(1);
+/// Time after a change of an image in which no status is written. The kubelet replaces the container within one
+/// `SyncPod` and reports afterwards, so a quick replacement never shows the Pod as unready.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct Worker {
     ctx: Arc<Ctx>,
@@ -62,6 +65,8 @@ pub(crate) struct Worker {
     began: (Instant, Duration),
     /// End of the delay after a failed step.
     steps_paused_until: Option<Instant>,
+    /// See [`REPLACEMENT_TIME`].
+    status_paused_until: Option<Instant>,
     step_failures: stdx::FailureLog,
     /// Whether files of volumes may be out of date.
     are_volumes_stale: bool,
@@ -131,6 +136,7 @@ impl Worker {
             probes: Probes::default(),
             pulls: JoinSet::new(),
             steps_paused_until: None,
+            status_paused_until: None,
         };
         worker.update_network_policy();
         worker
@@ -189,6 +195,7 @@ impl Worker {
         self.check_active_deadline();
         let plan = self.plan();
         self.sync_probes();
+        self.status_paused_until.take_if(|until| *until <= Instant::now());
         self.report(&plan);
         if plan == Plan::Finished {
             self.report_to_shutdown();
@@ -239,6 +246,9 @@ impl Worker {
                 && self.runtime_pod.is_sandbox_ready()
                 && volume::uses_downward_api(&self.pod);
             self.status_writer.observe(&updates.pod);
+            if !images(&self.pod).eq(images(&updates.pod)) {
+                self.status_paused_until.get_or_insert(Instant::now() + REPLACEMENT_TIME);
+            }
             self.state.retry_after_image_change(&self.pod, &updates.pod);
             self.pod = if resize::has_same_resources(&updates.pod, &self.pod) {
                 updates.pod.clone()
@@ -390,6 +400,7 @@ impl Worker {
         let termination = self.state.termination.as_ref();
         if termination.is_none_or(|one| one.cause != TerminationCause::ObjectGone)
             && !self.is_suspended()
+            && (self.status_paused_until.is_none() || self.is_ending())
         {
             let is_urgent = !matches!(plan, Plan::Steps(_));
             self.status_writer.write(self.status(), is_urgent);
@@ -414,8 +425,8 @@ impl Worker {
         let refresh = self.volumes.refresh_at().filter(|_| !is_terminating);
         // Times in the past were acted upon in the last sync.
         let now = Instant::now();
-        let next = [wake_at, deadline, refresh].into_iter().flatten().filter(|at| *at > now).min();
-        match next {
+        let next = [wake_at, deadline, refresh].into_iter().flatten().filter(|at| *at > now);
+        match next.chain(self.status_paused_until).min() {
             None => self.handle.woken().await,
             Some(at) => tokio::select! {
                 () = self.handle.woken() => {}
@@ -423,6 +434,14 @@ impl Worker {
             },
         }
     }
+}
+
+fn images(pod: &Pod) -> impl Iterator<Item = &Option<String>> {
+    let containers = pod
+        .spec
+        .iter()
+        .flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
+    containers.map(|container| &container.image)
 }
 
 /// Whether the status says that a node has not admitted the Pod.
