@@ -23,6 +23,7 @@ mod metrics;
 mod node;
 mod process_setup;
 mod proxy;
+mod run;
 mod scheduler;
 mod server;
 mod shell;
@@ -35,15 +36,12 @@ mod token;
 mod version;
 mod why;
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
 /// Global allocator: fast for small allocations, and returns memory to the system. Tests install a counting one.
 #[cfg(not(test))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// Timeout for background tasks to finish and close their files at exit.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
     if let Some(code) = internal_commands::run() {
@@ -53,18 +51,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    let Err(error) = run(cli) else { return ExitCode::SUCCESS };
+    let Err(error) = run::run(cli) else { return ExitCode::SUCCESS };
     terminal::error(&error);
     ExitCode::FAILURE
-}
-
-/// Sets up the process and runs the command.
-fn run(cli: cli::Cli) -> anyhow::Result<()> {
-    process_setup::apply(&cli.process)?;
-    cli.init_log();
-    runtime::open_files::raise();
-    let runtime = stdx::runtime::new()?;
-    let outcome = runtime.block_on(cli.command.run());
-    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    outcome
 }

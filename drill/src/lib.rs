@@ -1,0 +1,1 @@
+//! Faults, probes, checks and the report of `trireme drill`.
