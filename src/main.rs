@@ -1,5 +1,6 @@
 //! `trireme`: a single binary with every component as a subcommand.
 
+mod api_address;
 mod apiserver;
 mod bootstrap_token;
 mod certs;
@@ -26,6 +27,7 @@ mod proxy;
 mod run;
 mod scheduler;
 mod server;
+mod settings;
 mod shell;
 mod snapshot;
 mod status;

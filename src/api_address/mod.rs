@@ -1,0 +1,5 @@
+//! One address for all masters.
+
+mod holder;
+
+pub(crate) use holder::holder;
