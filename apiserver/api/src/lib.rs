@@ -58,6 +58,8 @@ pub mod bootstrap_token;
 
 pub mod node_certificates;
 
+pub mod placement;
+
 pub mod policy_views;
 
 #[cfg(test)]

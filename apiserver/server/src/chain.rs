@@ -235,9 +235,19 @@ async fn authorized(
     mut info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
+    let wants_loads = crate::node_loads::recognize(&mut info);
     if let Err(status) = server.access.authorize(&request.user, &info).await {
         body::drain(request.body).await;
         return respond::failure(form, &status);
+    }
+    if wants_loads {
+        return match Box::pin(server.node_loads.get(&server.storage, &server.backends.agents)).await
+        {
+            Ok(json) => {
+                respond::respond_bytes(200, "application/json", json, &request.parts.headers)
+            }
+            Err(status) => respond::failure(form, &status),
+        };
     }
     let aggregated = match info.prefix.as_str() {
         // An APIService for their group must not take the nodes' Leases away.

@@ -58,6 +58,8 @@ mod bootstrap;
 mod configuration_file;
 mod local;
 mod metrics;
+mod node_loads;
+mod revision_times;
 mod sessions;
 
 pub use admission::{

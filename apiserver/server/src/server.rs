@@ -144,6 +144,10 @@ impl Server {
         state.sessions.start(shutdown);
         stdx::task::spawn("bootstrap", bootstrap::run(state.clone()));
         stdx::task::spawn("apiservers", apiservers::run(state.clone()));
+        let state = state.clone();
+        stdx::task::spawn("revision-times", async move {
+            state.shutdown.guard(state.revision_times.sample(&state.storage)).await;
+        });
     }
 
     /// Returns a transport for requests of a user from inside the process.

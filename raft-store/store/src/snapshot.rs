@@ -104,6 +104,25 @@ pub fn contents(file: &Path) -> Result<Contents, Error> {
     read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
 }
 
+/// Reads the versions of the wanted keys in a snapshot file, oldest first; blocks. A deletion has version 0.
+pub fn versions(file: &Path, is_wanted: &dyn Fn(&[u8]) -> bool) -> Result<Vec<KeyValue>, Error> {
+    let read = || {
+        let length = fs::metadata(file)?.len();
+        let mut found = Vec::new();
+        Reader::open(file, length - checksum_length(length))?.visit(b"key", |key, value| {
+            let (revision, is_deletion) = parse_revision(key)?;
+            let stored = KeyValue::decode(value).map_err(io::Error::other)?;
+            if is_wanted(&stored.key) {
+                let version = if is_deletion { 0 } else { stored.version };
+                found.push(KeyValue { mod_revision: revision.main, version, ..stored });
+            }
+            Ok(())
+        })?;
+        Ok(found)
+    };
+    read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
+}
+
 /// Restores a member's data directory from a snapshot. All members of a new cluster must be
 /// restored from the same one.
 pub async fn restore(restore: Restore) -> Result<(), Error> {

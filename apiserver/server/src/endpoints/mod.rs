@@ -41,6 +41,9 @@ pub(crate) async fn serve(
         [""] if path == "/" => request.root(),
         ["version"] => request.version(),
         ["metrics"] | ["metrics", "slis"] => metrics(),
+        ["revisions"] => request
+            .only_get()
+            .unwrap_or_else(|| request.json(&request.server.revision_times.encode())),
         ["openapi", ..] => openapi::serve(&request, &path).unwrap_or_else(unknown_path),
         [".well-known", "openid-configuration"] => openid::configuration(&request),
         ["openid", "v1", "jwks"] => openid::jwks(&request),

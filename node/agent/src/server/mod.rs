@@ -112,6 +112,9 @@ impl Server {
             ["healthz", ..] => plain(200, "ok"),
             ["metrics", ref which @ ..] => self.metrics(which).await,
             ["stats", "summary"] => self.summary(&request).await,
+            ["stats", "load"] => {
+                json(serde_json::json!(self.usage.load.measure().await).to_string())
+            }
             ["pods"] => match serde_json::to_string(&self.pods.list()) {
                 Ok(text) => json(text),
                 Err(error) => plain(500, &error.to_string()),
