@@ -17,10 +17,12 @@ mod informer;
 mod json;
 mod kind;
 pub mod kubeconfig;
+pub mod metrics;
 mod options;
 pub mod pod;
 pub mod queue;
 pub mod remote;
+pub mod reviews;
 pub mod selector;
 pub mod self_fencing;
 #[cfg(test)]
