@@ -22,7 +22,7 @@ use k8s_openapi::{
         networking::v1::{IPAddress, NetworkPolicy, ServiceCIDR},
         policy::v1::PodDisruptionBudget,
         rbac::v1::{ClusterRole, ClusterRoleBinding, Role, RoleBinding},
-        scheduling::v1::PriorityClass,
+        scheduling::{v1::PriorityClass, v1beta1::PodGroup},
         storage::v1::{
             CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment,
             VolumeAttributesClass,
@@ -113,6 +113,7 @@ types_with_json![
     Pod,
     PodCertificateRequest,
     PodDisruptionBudget,
+    PodGroup,
     PodTemplate,
     PriorityClass,
     ReplicaSet,

@@ -27,6 +27,7 @@ pub(crate) mod no_effect;
 pub(crate) mod node_selector;
 pub(crate) mod pem;
 pub(crate) mod persistent_volume_spec;
+pub(crate) mod pod_group_spec;
 pub(crate) mod pod_spec;
 pub(crate) mod pod_template;
 pub(crate) mod policy_rules;

@@ -226,7 +226,13 @@ pub(super) fn failure(status: &Status) -> Failure {
         Code::Internal | Code::Unknown if has("etcdserver: ") => Failure::Refused(other(text)),
         Code::OutOfRange if has("compacted") => Failure::Refused(Error::Compacted),
         Code::OutOfRange if has("future revision") => Failure::Refused(Error::Future),
-        Code::InvalidArgument if has("request is too large") => {
+        // The limits of gRPC messages, in the words of grpc-go and of tonic.
+        Code::ResourceExhausted | Code::OutOfRange
+            if has("larger than max") || has("too large") =>
+        {
+            Failure::Refused(Error::TooLarge(text))
+        }
+        Code::InvalidArgument if has("request is too large") || has("too many operations") => {
             Failure::Refused(Error::TooLarge(text))
         }
         _ if no_response => Failure::Unknown(text),
