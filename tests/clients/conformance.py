@@ -40,6 +40,10 @@ SUITES = {
         "!(Feature: containsAny SCTPConnectivity)",
         files=("netpol/network_policy.go", "netpol/network_policy_api.go"),
     ),
+    "gangs": Suite(
+        "FeatureGate: containsAny GenericWorkload",
+        files=("scheduling/gang_scheduling.go", "scheduling/workload.go", "scheduling/workload_aware_preemption.go"),
+    ),
     "dual-stack": Suite(
         "!(Feature: containsAny SCTPConnectivity)",
         files=("network/dual_stack.go", "network/service_cidrs.go"),
