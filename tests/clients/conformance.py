@@ -150,10 +150,9 @@ def run_suite(context: Context, name: str) -> collections.Counter[str]:
 def with_own_var(cluster: Cluster, node: str) -> Iterator[None]:
     """Runs a node in a mount namespace with an empty /var: those of a dev cluster share the machine's."""
     home = Path(cluster.directory, node)
-    children = Path(f"/proc/{cluster.process.pid}/task").glob("*/children")
-    lines = [Path("/proc", pid, "cmdline").read_text() for file in children for pid in file.read_text().split()]
-    command = next(line for line in lines if f"--kubelet-dir={home}/" in line).split("\0")[:-1]
-    command = [one for one in command if not one.startswith(("--die-with", "--kubelet-dir"))]
+    lines = subprocess.check_output(["ps", "-ww", "-o", "args=", "--ppid", str(cluster.process.pid)], text=True)
+    line = next(line for line in lines.splitlines() if f"--config={home}/" in line)
+    command = [one for one in line.split() if not one.startswith("--die-with")]
     cluster.host("stop", node)
     script = 'mount -t tmpfs none /var && mkdir /var/lib /var/run && exec "$@" --kubelet-dir=/var/lib/kubelet'
     with open(home / "own-var.log", "wb") as log:
