@@ -25,6 +25,8 @@ pub mod selector;
 
 pub mod quantity;
 
+pub mod device_quota;
+
 pub mod cron;
 
 pub mod validation;

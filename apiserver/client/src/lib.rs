@@ -22,6 +22,7 @@ mod options;
 pub mod pod;
 pub mod queue;
 pub mod remote;
+pub mod resource_claim;
 pub mod reviews;
 pub mod selector;
 pub mod self_fencing;

@@ -40,6 +40,8 @@ pub(crate) struct Ctx<'a> {
     pub resource: &'a Resource,
     /// Authenticated user.
     pub user: &'a UserInfo,
+    /// Verb of the request, as authorizers see it.
+    pub verb: &'a str,
     /// Subresource of the request.
     pub subresource: &'a Subresource,
     /// Request headers.

@@ -23,7 +23,6 @@ pub(crate) mod job_spec;
 pub(crate) mod label_selector;
 pub(crate) mod load_balancer;
 pub(crate) mod metadata;
-pub(crate) mod no_effect;
 pub(crate) mod node_selector;
 pub(crate) mod pem;
 pub(crate) mod persistent_volume_spec;
