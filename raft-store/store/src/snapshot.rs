@@ -137,7 +137,7 @@ pub async fn restore(restore: Restore) -> Result<(), Error> {
         return Err(Error::Start(text));
     }
     let existed = dir.exists();
-    let made = make(restore).await;
+    let made = make(restore, &[], None).await;
     if made.is_err() {
         // Only what was created: the directory may be a mount point or a link, or have an owner that was chosen for it.
         let removed =
@@ -151,7 +151,11 @@ pub async fn restore(restore: Restore) -> Result<(), Error> {
     made
 }
 
-async fn make(restore: Restore) -> Result<(), Error> {
+pub(crate) async fn make(
+    restore: Restore,
+    predecessors: &[u64],
+    recovered_at: Option<i64>,
+) -> Result<(), Error> {
     let mut config = crate::Config::new(
         &restore.name,
         restore.data_dir.clone(),
@@ -166,14 +170,17 @@ async fn make(restore: Restore) -> Result<(), Error> {
     }
     directory::create_private(&restore.data_dir)
         .map_err(|error| Error::Start(error.to_string()))?;
-    let applied = consensus::create_restored_log(&config.consensus()).await?;
+    let applied = consensus::create_successor_log(&config.consensus(), predecessors).await?;
     blocking(move || {
         let write = || {
             let length = fs::metadata(&restore.file)?.len();
             let reader = Reader::open(&restore.file, length - checksum_length(length))?;
             let disk = import::empty_state(&restore.data_dir.join("store"))?;
-            let changes =
-                Changes { bump: restore.bump_revision, mark_compacted: restore.mark_compacted };
+            let changes = Changes {
+                bump: restore.bump_revision,
+                mark_compacted: restore.mark_compacted,
+                recovered_at,
+            };
             import::import(&reader, &disk, changes, &applied)
         };
         write().map_err(|error| failed(format!("restoring {}", restore.file.display()), &error))
@@ -251,7 +258,7 @@ fn failed(what: String, error: &io::Error) -> Error {
     Error::Start(format!("{what}: {error}"))
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     match tokio::task::spawn_blocking(work).await {
