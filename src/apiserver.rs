@@ -105,6 +105,7 @@ async fn run_on_external_etcd(args: &Args, config: &server::storage::etcd::Confi
         api.serving.apiserver_tls_min_version.clone_from(version);
     }
     let api = api.config(&args.store.name)?;
+    crate::certificate_metrics::report_master(&args.api.cert_dir, &api, &shutdown);
     let storage = server::storage::etcd::Etcd::connect(config, &shutdown);
     let storage = Box::pin(storage).await.context("connecting to --etcd-servers")?;
     storage.stand_for_election(&shutdown);

@@ -3,11 +3,13 @@
 mod api_address;
 mod apiserver;
 mod bootstrap_token;
+mod certificate_metrics;
 mod certs;
 mod cli;
 mod cloud_controller_manager;
 mod cloud_provider;
 mod completion;
+mod component_port;
 mod config_file;
 mod controllers;
 mod dev;

@@ -10,6 +10,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) fn run(cli: cli::Cli) -> anyhow::Result<()> {
     process_setup::apply(&cli.process)?;
     cli.init_log();
+    crate::version::register_metric();
     runtime::open_files::raise();
     let runtime = stdx::runtime::new()?;
     let outcome = runtime.block_on(cli.command.run());

@@ -14,6 +14,8 @@ pub(crate) struct Args {
     /// Schedule Pods with this `spec.schedulerName`. Schedulers with different names elect separate leaders.
     #[arg(long, default_value = "default-scheduler")]
     scheduler_name: String,
+    #[command(flatten)]
+    port: crate::component_port::PortFlags,
 }
 
 /// Runs until SIGINT or SIGTERM.
@@ -22,6 +24,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let host = host.to_string_lossy().into_owned();
     let client = Client::from_kubeconfig(&args.kubeconfig)?;
     let shutdown = Shutdown::new();
+    args.port.serve(crate::component_port::SCHEDULER, &client, &shutdown)?;
     let informers = Informers::new(client.clone(), shutdown.clone());
     scheduler::start_informers(&informers);
     let name = match args.scheduler_name.as_str() {

@@ -178,13 +178,41 @@ fn account(client: &Client, name: &str) -> Client {
     client.acting_as(&format!("system:serviceaccount:kube-system:{name}"))
 }
 
+/// Label of a controller's queue in `workqueue_*`. Upstream's follow no rule.
+fn queue_name(controller: &str) -> String {
+    let name = match controller.trim_end_matches("-controller") {
+        "bootstrap-signer" => "bootstrap_signer_queue",
+        "certificatesigningrequest-approving" | "certificatesigningrequest-signing" => {
+            "certificate"
+        }
+        "clusterrole-aggregation" => "ClusterRoleAggregator",
+        "endpoints" => "endpoint",
+        "endpointslice" => "endpoint_slice",
+        "endpointslice-mirroring" => "endpoint_slice_mirroring",
+        "persistentvolume-expander" => "volume_expand",
+        "persistentvolume-protection" => "pvprotection",
+        "persistentvolumeclaim-protection" => "pvcprotection",
+        "replicationcontroller" => "replicationmanager",
+        "resourcequota" => "resourcequota_primary",
+        "root-ca-certificate-publisher" => "root_ca_cert_publisher",
+        "ttl" => "ttlcontroller",
+        "ttl-after-finished" => "ttl_jobs_to_delete",
+        "volumeattributesclass-protection" => "vacprotection",
+        other => other,
+    };
+    name.replace('-', "_")
+}
+
 async fn start(
     controller: &'static Controller,
     ctx: Arc<Ctx>,
     informers: Informers,
     shutdown: Shutdown,
 ) -> Result<(), Error> {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(match controller.mode {
+        Mode::Reconciler { .. } => Queue::default().named(&queue_name(controller.name)),
+        Mode::Loop { .. } => Queue::default(),
+    });
     let mut watch = match controller.mode {
         Mode::Reconciler { .. } => Watch::queueing(&ctx, &informers, &queue, &shutdown),
         Mode::Loop { .. } => Watch::informers_only(&informers),

@@ -31,6 +31,7 @@ pub(crate) mod service_command;
 pub(crate) mod settings;
 pub(crate) mod setup;
 mod shared_certificates;
+pub(crate) mod static_pods;
 mod store_files;
 pub(crate) mod store_members;
 pub(crate) mod uninstall;

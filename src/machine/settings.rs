@@ -47,6 +47,10 @@ pub(crate) struct Settings {
     /// Failure detection timeouts: fast, or upstream for the Kubernetes defaults.
     #[arg(long, default_value = "upstream", value_parser = ["fast", "upstream"])]
     pub profile: String,
+    /// Run store, API server, scheduler, controllers and service proxy as static Pods, on all machines.
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub static_pods: bool,
     /// Addons to disable: dns, local-storage, …
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     #[serde(default)]

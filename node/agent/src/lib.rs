@@ -21,6 +21,7 @@ mod eviction;
 mod images;
 mod ip_allocator;
 mod labels;
+mod metrics;
 mod node;
 mod node_shutdown;
 mod orphaned_pods;

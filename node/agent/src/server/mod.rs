@@ -183,13 +183,14 @@ impl Server {
         let text = match which {
             [] => {
                 self.usage.disk.register();
-                stdx::metrics::encode() + &stats::kubelet::encode(&self.node.name, &pods)
+                crate::metrics::encode() + &stats::kubelet::encode(&self.node.name, &pods)
             }
             ["resource"] => stats::resource::encode(&pods, self.sample().await.as_deref()),
             ["cadvisor"] => {
                 self.usage.disk.register();
                 stats::cadvisor::encode(&self.node, &pods, self.sample().await.as_deref())
             }
+            ["slis"] => client::metrics::health_checks(&[("ping", "healthz", true)]),
             ["probes"] => self.usage.probes.encode(self.node.started_at),
             _ => return plain(404, "404 page not found"),
         };

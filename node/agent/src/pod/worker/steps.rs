@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::error::Result;
+use crate::metrics::measured;
 use crate::node::runtime_health::when_present;
 use crate::pod::container_start::{ContainerStart, StartError, run_post_start_hook};
 use crate::pod::container_stop::ContainerStop;
@@ -24,7 +25,7 @@ impl Worker {
             Step::CreateSandbox { attempt } => self.create_sandbox(attempt).await,
             Step::StopSandbox { id } => self.stop_sandbox(&id).await?,
             Step::RemoveSandbox { id } => {
-                self.ctx.runtime.remove_pod_sandbox(&id).await?;
+                measured("remove_podsandbox", self.ctx.runtime.remove_pod_sandbox(&id)).await?;
                 self.runtime_pod.old_sandboxes.retain(|sandbox| sandbox.id != id);
                 // Their logs stay: collectors may not have read the lines before a reboot.
                 self.runtime_pod.containers.retain(|container| container.sandbox != id);
@@ -46,7 +47,7 @@ impl Worker {
                 stdx::task::spawn("pre-stop-hook", stop.run_hook_only().in_current_span());
             }
             Step::RemoveContainer { id } => {
-                self.ctx.runtime.remove_container(&id).await?;
+                measured("remove_container", self.ctx.runtime.remove_container(&id)).await?;
                 self.forget_containers(|container| container.id == id);
             }
             Step::ActuateResources => self.actuate_resources().await,
@@ -116,7 +117,7 @@ impl Worker {
     async fn stop_sandbox(&mut self, id: &str) -> Result<()> {
         let note = "Pod sandbox changed, it will be killed and re-created.";
         self.ctx.events.pod(&self.pod, Type::Normal, "SandboxChanged", note);
-        self.ctx.runtime.stop_pod_sandbox(id).await?;
+        measured("stop_podsandbox", self.ctx.runtime.stop_pod_sandbox(id)).await?;
         networking::detach(&self.ctx, &self.handle.id, &self.pod).await?;
         self.remove_network_policy();
         self.refresh().await;
@@ -359,7 +360,7 @@ impl Worker {
     /// containers for status and logs, unless the Pod was evicted.
     async fn release(&mut self) -> Result<()> {
         for sandbox in self.runtime_pod.sandboxes() {
-            self.ctx.runtime.stop_pod_sandbox(&sandbox.id).await?;
+            measured("stop_podsandbox", self.ctx.runtime.stop_pod_sandbox(&sandbox.id)).await?;
         }
         if let Some(sandbox) = &mut self.runtime_pod.sandbox {
             sandbox.ready = false;
@@ -375,7 +376,8 @@ impl Worker {
         if self.is_evicted() || self.state.is_reclaimed {
             self.state.last_statuses = container_statuses(&self.status());
             for container in &self.runtime_pod.containers {
-                self.ctx.runtime.remove_container(&container.id).await?;
+                measured("remove_container", self.ctx.runtime.remove_container(&container.id))
+                    .await?;
             }
             self.runtime_pod.containers.clear();
             self.remove_logs().await;
