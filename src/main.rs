@@ -38,6 +38,7 @@ mod target_cluster;
 mod terminal;
 mod token;
 mod version;
+mod watched;
 mod why;
 
 use std::process::ExitCode;
@@ -51,11 +52,12 @@ fn main() -> ExitCode {
     if let Some(code) = internal_commands::run() {
         return code;
     }
+    let follower = machine::address_change::service::Follower::of_process();
     let cli = match cli::parse() {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    let Err(error) = run::run(cli) else { return ExitCode::SUCCESS };
+    let Err(error) = run::run(cli, follower) else { return ExitCode::SUCCESS };
     terminal::error(&error);
     ExitCode::FAILURE
 }

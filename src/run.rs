@@ -1,5 +1,6 @@
 //! Runs a parsed command in an async runtime.
 
+use crate::machine::address_change::service::Follower;
 use crate::{cli, process_setup};
 use std::time::Duration;
 
@@ -7,13 +8,17 @@ use std::time::Duration;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sets up the process and runs the command.
-pub(crate) fn run(cli: cli::Cli) -> anyhow::Result<()> {
+pub(crate) fn run(cli: cli::Cli, mut follower: Option<Follower>) -> anyhow::Result<()> {
     process_setup::apply(&cli.process)?;
     cli.init_log();
     crate::version::register_metric();
     runtime::open_files::raise();
     let runtime = stdx::runtime::new()?;
-    let outcome = runtime.block_on(cli.command.run());
+    let command = Box::pin(cli.command.run());
+    let outcome = match &mut follower {
+        Some(follower) => runtime.block_on(follower.supervise(command)),
+        None => runtime.block_on(command),
+    };
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    outcome
+    follower.map_or(Ok(()), Follower::restart_if_moved).and(outcome)
 }

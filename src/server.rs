@@ -108,6 +108,7 @@ pub(crate) struct Replica {
     server: Arc<server::Server>,
     store_stop: Shutdown,
     server_stop: Shutdown,
+    address: crate::api_address::tasks::Handle,
     serving: JoinHandle<()>,
 }
 
@@ -134,8 +135,8 @@ impl Replica {
         let serving = serve_store(clients, &store, &store_stop).await?;
         let storage = Arc::new(server::storage::embedded::Embedded::new(store.clone()));
         let server = server::Server::start(api_config, storage, server_stop.clone()).await?;
-        api.publish_names(&server, Some(store.clone()));
-        Ok(Self { store, server, store_stop, server_stop, serving })
+        let address = api.start_tasks(&server, Some(store.clone()));
+        Ok(Self { store, server, store_stop, server_stop, address, serving })
     }
 
     /// Client of this process's API server that authenticates as `user`.
@@ -145,6 +146,7 @@ impl Replica {
 
     /// Stops both: the API server finishes open requests, the store transfers leadership.
     pub(crate) async fn stop(self) -> Result<()> {
+        self.address.release().await;
         withdraw(&self.server).await;
         self.server_stop.trigger();
         self.server.closed().await;

@@ -57,6 +57,8 @@ pub(crate) struct Report {
     nodes: Vec<NodeRow>,
     /// Component → identity of its leader; `null` without a leader or if no API server responds.
     leaders: BTreeMap<&'static str, Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    api_address: Option<crate::api_address::Status>,
 }
 
 /// A member of the store.
@@ -235,7 +237,10 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
         let lease = in_time(client.get::<Lease>("kube-system", name)).await.ok();
         (name, lease.map(|lease| lease.spec?.holder_identity.filter(|holder| !holder.is_empty())))
     }));
-    let (list, leaders) = tokio::join!(in_time(client.list::<Node>("", &options)), leaders);
+    let address = tokio::time::timeout(health::TIMEOUT, crate::api_address::status(client));
+    let (list, leaders, address) =
+        tokio::join!(in_time(client.list::<Node>("", &options)), leaders, address);
+    let api_address = address.ok().and_then(Result::ok).flatten();
     let list_error = list.as_ref().err().map(|error| stdx::chain(error));
     let found: BTreeMap<String, bool> = list
         .into_iter()
@@ -261,7 +266,7 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
         target.nodes.is_some(),
     );
     let leaders = leaders.into_iter().map(|(name, lease)| (name, lease.flatten())).collect();
-    Ok(Report { verdict, members, nodes, leaders })
+    Ok(Report { verdict, members, nodes, api_address, leaders })
 }
 
 fn member(master: &Master, response: Option<(StatusResponse, String)>) -> MemberRow {
@@ -408,6 +413,7 @@ fn table(report: &Report) {
         ));
     }
     terminal::line("");
+    report.api_address.iter().for_each(terminal::line);
     for (name, holder) in &report.leaders {
         terminal::line(format!("leader of {name}: {}", holder.as_deref().unwrap_or("none")));
     }

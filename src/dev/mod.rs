@@ -80,6 +80,9 @@ pub(crate) struct Args {
     /// Additional flag for each node, for example --node-flag=--resolv-conf=FILE. See trireme node --help.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     node_flag: Vec<String>,
+    /// Value of a setting of the cluster; can be repeated. See: trireme settings --help
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<crate::settings::flags::Assignment>,
     /// Image archives (docker save or OCI layout) to import on every node.
     #[arg(long, value_name = "FILE")]
     import: Vec<PathBuf>,
@@ -110,7 +113,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     check_disk(&dir)?;
     let processes = Processes::new(&dir);
     let flags = UserFlags::new(master_flags(&args), &args.node_flag);
-    let startup = Startup::new(&dir, &cluster, &flags, &processes)?;
+    let startup = Startup::new(&dir, &cluster, &flags, &processes)?.with_settings(&args.set);
     if fresh {
         startup::mark_new(&dir)?;
     }

@@ -11,6 +11,7 @@
 //! All masters are equal once joined: each has the authorities' keys, and every kubeconfig lists all masters.
 
 pub(crate) mod address;
+pub(crate) mod address_change;
 pub(crate) mod files;
 pub(crate) mod forget;
 pub(crate) mod health;

@@ -132,6 +132,8 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     }
     cleanup::remove_empty_cgroups(node::CGROUP);
     network::clear().await.context("removing the Pod network")?;
+    crate::api_address::rules::remove()
+        .context("removing the nftables rules of the virtual address")?;
     policy::cleanup().context("removing the nftables rules of network policies")?;
     [proxy::TABLE, static_pods::PROXY_TABLE]
         .into_iter()

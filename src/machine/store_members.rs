@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
 };
 use std::{path::Path, time::Duration};
 use stdx::{FailureLog, backoff::Backoff};
@@ -65,6 +66,21 @@ impl StoreMembers {
     pub(crate) async fn known(&mut self) -> Result<Vec<Member>> {
         let request = MemberListRequest { linearizable: false };
         Ok(self.client.member_list(request).await?.into_inner().members)
+    }
+
+    /// ID of the member that responds, and its list of members.
+    pub(super) async fn own_view(&mut self) -> Result<(u64, Vec<Member>)> {
+        let list =
+            self.client.member_list(MemberListRequest { linearizable: false }).await?.into_inner();
+        Ok((list.header.context("the member list has no header")?.member_id, list.members))
+    }
+
+    /// Changes the peer URL of a member, without retries.
+    pub(super) async fn update(&mut self, id: u64, peer_url: &str) -> Result<()> {
+        self.client
+            .member_update(MemberUpdateRequest { id, peer_urls: vec![peer_url.to_owned()] })
+            .await?;
+        Ok(())
     }
 
     /// Adds a learner; returns its ID and all members. An existing member with the same peer URL is replaced.

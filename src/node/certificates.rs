@@ -266,8 +266,13 @@ impl Certificates {
         let (cert, _, ca) = self.serving_files();
         let (pem, ca) = (std::fs::read(&cert), std::fs::read(&ca));
         let (pem, ca) = (pem.with_context(|| cert.display().to_string())?, ca.unwrap_or_default());
-        if Certificate::from_pem(&pem)?.common_name == TEMPORARY {
+        let Certificate { common_name, ips, .. } = Certificate::from_pem(&pem)?;
+        if common_name == TEMPORARY {
             return Ok(State::Missing);
+        }
+        let has_moved = !ips.is_empty() && !ips.contains(&self.settings.ip.primary());
+        if has_moved && issuer_index(&ca, &pem).is_some() {
+            return Ok(State::Due);
         }
         self.renewal_state(&pem, &ca)
     }

@@ -103,8 +103,9 @@ async fn run_api_server(args: &Args, api: &ApiFlags, interrupted: &Shutdown) -> 
     };
     storage.stand_for_election(&stop);
     let server = server::Server::start(config, Arc::new(storage), stop.clone()).await?;
-    api.publish_names(&server, None);
+    let address = api.start_tasks(&server, None);
     interrupted.triggered().await;
+    address.release().await;
     withdraw(&server).await;
     stop.trigger();
     server.closed().await;

@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::machine::ports::API_PORT;
 
+/// Annotation of ConfigMap `kube-public/cluster-info` with the URLs of all [`Endpoint`]s, separated by commas.
+pub(crate) const ENDPOINTS_ANNOTATION: &str = "trireme.dev/endpoints";
 /// Limit of `tls-san`; every handshake carries the names.
 const MAX_NAMES: usize = 100;
 

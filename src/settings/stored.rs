@@ -4,18 +4,19 @@
 //! invalid value counts as the default.
 
 use anyhow::{Context, Result};
-use client::{Client, Informers, Patch, Selection};
+use client::{Client, Patch};
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::{net::IpAddr, path::Path, sync::Arc};
+use std::{net::IpAddr, path::Path};
 use stdx::Shutdown;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use super::names::{self, Endpoint};
 use super::table::{self, API_ADDRESS, ENDPOINT, SETTINGS, TLS_SAN};
 use crate::machine::ports::API_PORT;
+use crate::watched::Watched;
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "trireme-settings";
@@ -33,6 +34,13 @@ impl Values {
         let value =
             self.0.get(name).filter(|value| !value.is_empty() && setting.validate(value).is_ok());
         value.map_or(setting.default, String::as_str)
+    }
+
+    /// Sets these values in a cluster.
+    pub(crate) async fn write(&self, client: &Client) -> Result<()> {
+        let changes: Vec<_> =
+            self.0.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
+        if changes.is_empty() { Ok(()) } else { change(client, &changes).await }
     }
 
     /// Errors of the invalid values.
@@ -85,19 +93,13 @@ pub(crate) async fn change(client: &Client, changes: &[(&str, Option<&str>)]) ->
 
 /// Watches the settings until the shutdown; `None` until they have been read.
 pub(crate) fn follow(client: &Client, shutdown: &Shutdown) -> watch::Receiver<Option<Values>> {
-    let fields = format!("metadata.name={NAME}");
-    let selection = Selection { namespace: NAMESPACE.into(), fields, ..Selection::default() };
-    let maps = Informers::new(client.clone(), shutdown.clone()).selected::<ConfigMap>(selection);
-    let changed = Arc::new(Notify::new());
-    let notify = changed.clone();
-    maps.on_event(move |_| notify.notify_one());
+    let map = Watched::<ConfigMap>::new(client, NAMESPACE, NAME);
     let ((sender, values), shutdown) = (watch::channel(None), shutdown.clone());
     let forward = async move {
-        maps.synced().await;
         while !sender.is_closed() {
-            let data = maps.get(NAMESPACE, NAME).and_then(|map| map.data.clone());
+            let data = map.get().await.and_then(|map| map.data.clone());
             sender.send_replace(Some(Values(data.unwrap_or_default())));
-            changed.notified().await;
+            map.changed().await;
         }
     };
     stdx::task::spawn("settings", async move { shutdown.guard(forward).await });
