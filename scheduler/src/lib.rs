@@ -8,26 +8,37 @@
 
 mod actions;
 mod cache;
+mod cluster;
 mod config;
+mod configuration;
+mod consultation;
 mod cycle;
 mod diagnosis;
 mod event;
+mod extender;
 mod framework;
+mod metrics;
 mod node_info;
 mod plugins;
 mod pod_info;
 mod preemption;
+mod profiles;
 mod queue;
 mod resources;
+mod scoring;
 mod service;
+mod sources;
 mod state;
 #[cfg(test)]
 mod testing;
 mod topology_counts;
+mod verdict;
 mod volumes;
 mod workloads;
 
 pub use config::Config;
+pub use configuration::{Configuration, lease_name};
+pub use framework::{Finding, Fix};
 pub use service::{Error, run, start_informers};
 // For `examples/decisions.rs`.
 pub use {

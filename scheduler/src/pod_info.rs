@@ -188,6 +188,12 @@ impl PodInfo {
             && self.affinity == other.affinity
     }
 
+    /// Name of the Pod's profile.
+    pub(crate) fn scheduler_name(&self) -> &str {
+        let name = self.pod.spec.as_ref().and_then(|spec| spec.scheduler_name.as_deref());
+        name.unwrap_or("default-scheduler")
+    }
+
     /// `namespace/name`.
     pub(crate) fn key(&self) -> String {
         format!("{}/{}", self.namespace, self.name)

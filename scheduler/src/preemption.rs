@@ -8,33 +8,20 @@
 use crate::{
     cache::Nominations,
     cycle::{Filters, check_node},
-    diagnosis::{self, FitError},
-    framework::{Reason, Snapshot, Verdict},
+    diagnosis,
+    extender::Advice,
+    framework::{DisruptionBudget, Failure, Reason, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
-use client::selector::Selector;
 use jiff::Timestamp;
 use std::{cmp::Reverse, sync::Arc};
-
-/// Minimum number of candidate nodes in a large cluster.
-const MIN_CANDIDATES: usize = 100;
 
 /// Reason for nodes whose rejection has a cause that evictions can't change.
 const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
 
-/// A PodDisruptionBudget.
-pub struct DisruptionBudget {
-    pub(crate) namespace: String,
-    pub(crate) selector: Selector,
-    /// `status.disruptionsAllowed`.
-    pub(crate) allowed: i32,
-}
-
 /// Result of preemption for an unschedulable Pod.
 pub(crate) enum Preemption {
-    /// There are no nodes.
-    NoNodes,
     /// A plugin rejected the Pod before nodes were filtered.
     NotFound,
     /// `preemptionPolicy: Never`.
@@ -51,7 +38,6 @@ impl Preemption {
     /// End of the message in the Pod's condition and event, in upstream's wording.
     pub(crate) fn message(&self) -> String {
         match self {
-            Self::NoNodes => String::new(),
             Self::NotFound => "not found".into(),
             Self::PolicyNever => "preemption: not eligible due to preemptionPolicy=Never.".into(),
             Self::VictimsTerminating => {
@@ -68,20 +54,21 @@ impl Preemption {
 }
 
 /// A node, and the Pods to evict from it.
-struct Candidate {
+pub(crate) struct Candidate {
     node: String,
-    victims: Vec<Arc<PodInfo>>,
-    budget_violations: usize,
+    pub(crate) victims: Vec<Arc<PodInfo>>,
+    pub(crate) budget_violations: usize,
 }
 
-/// Looks for victims on the nodes that were rejected for reasons that evictions may change.
+/// Looks for victims on the nodes that were rejected for reasons that evictions may change, until
+/// there are `limit` candidates.
 pub(crate) fn preempt(
     pod: &PodInfo,
     snapshot: &Snapshot,
-    fit_error: &FitError,
-    nominations: &Nominations,
-    budgets: &[DisruptionBudget],
+    failure: &Failure,
+    limit: usize,
 ) -> Preemption {
+    let Failure { fit_error, nominations, budgets } = *failure;
     if fit_error.before.is_some() {
         return Preemption::NotFound;
     }
@@ -92,7 +79,7 @@ pub(crate) fn preempt(
     if has_terminating_victims(pod, snapshot) {
         return Preemption::VictimsTerminating;
     }
-    let limit = MIN_CANDIDATES.max(snapshot.total() / 10);
+    let budgets = &budgets();
     let mut candidates = Vec::new();
     let excluded = fit_error.excluded.map_or(0, |(count, _)| count);
     let mut reasons: Vec<Reason> = vec![NOT_HELPFUL.into(); excluded];
@@ -104,7 +91,8 @@ pub(crate) fn preempt(
         if candidates.len() >= limit {
             break;
         }
-        match select_victims(pod, snapshot, one.node, nominations, budgets) {
+        let found = select_victims(pod, snapshot, one.node, nominations, budgets);
+        match found.and_then(|found| as_extenders_allow(pod, snapshot, one.node, found)) {
             Ok(candidate) => candidates.push(candidate),
             Err(why) => reasons.extend(why),
         }
@@ -116,6 +104,28 @@ pub(crate) fn preempt(
             Preemption::NoCandidate { summary: diagnosis::summarize(fit_error.total, reasons) }
         }
     }
+}
+
+/// Applies the answer of extenders with a `preemptVerb`, which may reject a node or change its victims.
+fn as_extenders_allow(
+    pod: &PodInfo,
+    snapshot: &Snapshot,
+    node: &NodeInfo,
+    mut found: Candidate,
+) -> Result<Candidate, Vec<Reason>> {
+    let advice = Advice::about(pod, snapshot.data);
+    let Some(allowed) = advice.and_then(|advice| advice.victims.as_ref()) else { return Ok(found) };
+    let uids = allowed.get(&node.name).map(Vec::as_slice).unwrap_or_default();
+    let (wanted, others) = (std::mem::take(&mut found.victims), node.pods.iter());
+    for one in wanted.iter().chain(others).filter(|one| one.priority < pod.priority) {
+        if uids.contains(&one.uid) && found.victims.iter().all(|other| other.uid != one.uid) {
+            found.victims.push(one.clone());
+        }
+    }
+    if found.victims.is_empty() {
+        return Err(vec!["An extender rejected the preemption".into()]);
+    }
+    Ok(found)
 }
 
 /// Whether victims of an earlier preemption for this Pod are still terminating.
@@ -139,7 +149,7 @@ fn was_preempted(pod: &PodInfo) -> bool {
 }
 
 /// Selects the smallest set of victims on a node, or returns why there is none.
-fn select_victims(
+pub(crate) fn select_victims(
     pod: &PodInfo,
     snapshot: &Snapshot,
     node: &NodeInfo,

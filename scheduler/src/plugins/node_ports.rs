@@ -16,10 +16,6 @@ fn conflicts(pod: &PodInfo, node: &NodeInfo) -> bool {
 }
 
 impl Plugin for NodePorts {
-    fn name(&self) -> &'static str {
-        "NodePorts"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.ports.is_empty() {
             return PreFilter::Skip;

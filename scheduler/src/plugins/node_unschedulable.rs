@@ -20,10 +20,6 @@ fn tolerates_cordoned(pod: &PodInfo) -> bool {
 }
 
 impl Plugin for NodeUnschedulable {
-    fn name(&self) -> &'static str {
-        "NodeUnschedulable"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         if tolerates_cordoned(pod) {
             return PreFilter::Skip;

@@ -4,20 +4,96 @@
 
 use crate::{
     event::Event,
-    framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Args, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
     topology_counts::{CountedPods, Topology, TopologyCounts},
 };
+use api::status::FieldError;
 use client::{selector::Selector, toleration::untolerated};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use serde::Deserialize;
 
 /// Topology key with one domain per node.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Default constraints: topology key and maximum skew.
-const DEFAULT_CONSTRAINTS: [(&str, i64); 2] = [(HOSTNAME, 3), ("topology.kubernetes.io/zone", 5)];
+const DEFAULT_CONSTRAINTS: [(&str, i32); 2] = [(HOSTNAME, 3), ("topology.kubernetes.io/zone", 5)];
 
-pub(crate) struct PodTopologySpread;
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Settings {
+    defaulting_type: String,
+    default_constraints: Vec<TopologySpreadConstraint>,
+}
+
+struct PodTopologySpread {
+    /// Constraints of Pods that have none.
+    defaults: Vec<TopologySpreadConstraint>,
+    /// Whether these are [`DEFAULT_CONSTRAINTS`], which also score nodes without a zone.
+    is_system: bool,
+}
+
+pub(crate) fn build(args: &mut Args) -> Box<dyn Plugin> {
+    let Settings { defaulting_type, default_constraints: mut defaults } = args.parse();
+    let is_system = matches!(defaulting_type.as_str(), "" | "System");
+    if is_system && !defaults.is_empty() {
+        args.invalid("defaultingType", "System", "when .defaultConstraints are not empty");
+    } else if !is_system && defaulting_type != "List" {
+        args.reject(FieldError::not_supported(
+            "defaultingType",
+            defaulting_type,
+            &["System", "List"],
+        ));
+    }
+    for (at, one) in defaults.iter().enumerate() {
+        let field = |name: &str| format!("defaultConstraints[{at}]{name}");
+        let (key, when) = (one.topology_key.as_str(), one.when_unsatisfiable.as_str());
+        if one.max_skew <= 0 {
+            args.invalid(&field(".maxSkew"), one.max_skew, "not in valid range (0, inf)");
+        }
+        args.check_name(&field(".topologyKey"), key);
+        let actions = ["DoNotSchedule", "ScheduleAnyway"];
+        if !actions.contains(&when) {
+            args.reject(FieldError::not_supported(&field(".whenUnsatisfiable"), when, &actions));
+        }
+        if one.label_selector.is_some() {
+            let detail = "constraint must not define a selector, as they deduced for each pod";
+            args.reject(FieldError::forbidden(&field(".labelSelector"), detail));
+        }
+        if defaults[..at]
+            .iter()
+            .any(|one| one.topology_key == key && one.when_unsatisfiable == when)
+        {
+            args.reject(FieldError::duplicate(&field(""), format!("{{{key}, {when}}}")));
+        }
+    }
+    if is_system {
+        defaults.extend(DEFAULT_CONSTRAINTS.map(|(key, max_skew)| TopologySpreadConstraint {
+            topology_key: key.into(),
+            max_skew,
+            when_unsatisfiable: "ScheduleAnyway".into(),
+            ..TopologySpreadConstraint::default()
+        }));
+    }
+    Box::new(PodTopologySpread { defaults, is_system })
+}
+
+impl PodTopologySpread {
+    /// The Pod's own or the default constraints with this `whenUnsatisfiable`.
+    fn constraints(&self, pod: &PodInfo, snapshot: &Snapshot, when: &str) -> Vec<Constraint> {
+        if has_own(pod) {
+            return own(pod, when);
+        }
+        let mut defaults =
+            self.defaults.iter().filter(|one| one.when_unsatisfiable == when).peekable();
+        let Some(selector) = defaults.peek().and_then(|_| snapshot.workloads.selector(pod)) else {
+            return Vec::new();
+        };
+        defaults
+            .map(|one| Constraint { selector: selector.clone(), ..Constraint::compile(one) })
+            .collect()
+    }
+}
 
 /// Compiled topology spread constraint.
 struct Constraint {
@@ -115,16 +191,8 @@ fn filter<'a>(
 }
 
 impl Plugin for PodTopologySpread {
-    fn name(&self) -> &'static str {
-        "PodTopologySpread"
-    }
-
-    fn weight(&self) -> i64 {
-        2
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
-        let constraints = own(pod, "DoNotSchedule");
+        let constraints = self.constraints(pod, snapshot, "DoNotSchedule");
         if constraints.is_empty() {
             return PreFilter::Skip;
         }
@@ -139,20 +207,8 @@ impl Plugin for PodTopologySpread {
         snapshot: &Snapshot<'a>,
         feasible: &[&'a NodeInfo],
     ) -> Option<Box<dyn Scorer + 'a>> {
-        let mut constraints = own(pod, "ScheduleAnyway");
-        let all_keys = has_own(pod);
-        if !all_keys {
-            let selector = snapshot.workloads.selector(pod)?;
-            let default = |(key, max_skew): (&str, i64)| Constraint {
-                key: key.to_owned(),
-                max_skew,
-                min_domains: 1,
-                selector: selector.clone(),
-                honor_affinity: true,
-                honor_taints: false,
-            };
-            constraints = DEFAULT_CONSTRAINTS.map(default).into();
-        }
+        let constraints = self.constraints(pod, snapshot, "ScheduleAnyway");
+        let all_keys = has_own(pod) || !self.is_system;
         if constraints.is_empty() {
             return None;
         }
@@ -164,7 +220,7 @@ impl Plugin for PodTopologySpread {
             let labels = other.pod.metadata.labels.as_ref();
             let constraints = own(pod, "DoNotSchedule");
             other.namespace == pod.namespace
-                && constraints.iter().any(|one| one.selector.matches(labels))
+                && (!has_own(pod) || constraints.iter().any(|one| one.selector.matches(labels)))
         };
         match event {
             Event::PodBound(other) | Event::PodRemoved(other) => concerns(other),

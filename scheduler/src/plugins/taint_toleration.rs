@@ -19,14 +19,6 @@ struct SoftTaints<'a> {
 }
 
 impl Plugin for TaintToleration {
-    fn name(&self) -> &'static str {
-        "TaintToleration"
-    }
-
-    fn weight(&self) -> i64 {
-        3
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         PreFilter::Check(Box::new(|node: &NodeInfo| {
             match untolerated(&node.taints, &pod.tolerations) {

@@ -23,10 +23,6 @@ fn exclusive<'a>(pod: &'a PodInfo, snapshot: &Snapshot) -> HashSet<&'a str> {
 }
 
 impl Plugin for VolumeRestrictions {
-    fn name(&self) -> &'static str {
-        "VolumeRestrictions"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.claims.is_empty() {
             return PreFilter::Skip;
