@@ -36,7 +36,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("cloud", &["stdx", "api", "client", "controllers", "announcer"]),
     ("drill", &["stdx", "proto", "api", "client", "nftables"]),
     ("backup", &["stdx", "proto", "store", "api", "client"]),
-    ("dra", &["stdx", "cel", "api"]),
+    ("dra", &["api", "client"]),
     ("metrics", &["stdx", "api", "client"]),
     ("dns", &["stdx", "api", "client"]),
 ];
