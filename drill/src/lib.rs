@@ -8,6 +8,7 @@ mod checks;
 pub mod commands;
 mod engine;
 mod error;
+pub mod faults;
 pub mod history;
 mod impact;
 mod ledger;

@@ -48,6 +48,7 @@ mod strategy;
 
 mod aggregation;
 mod backend;
+pub mod faults;
 mod forward;
 mod streaming;
 

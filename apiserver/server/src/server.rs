@@ -123,6 +123,11 @@ impl Server {
         }
     }
 
+    /// Serves the API group of [faults](crate::faults). The first handler stays.
+    pub fn serve_faults(&self, handler: crate::faults::Handler) {
+        self.state.faults.get_or_init(|| handler);
+    }
+
     /// Whether webhooks or policies of users exist.
     pub fn has_user_admission(&self) -> bool {
         self.state.admission.has_extensions()

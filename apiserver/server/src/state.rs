@@ -62,6 +62,7 @@ pub(crate) struct ServerState {
     pub backends: Arc<backend::Pool>,
     /// Aggregated API services.
     pub aggregation: Arc<aggregation::Registry>,
+    pub faults: std::sync::OnceLock<crate::faults::Handler>,
     /// Definitions of custom resources.
     pub custom: Arc<custom::Registry>,
     pub admission: admission::Chain,
@@ -117,6 +118,7 @@ impl ServerState {
             admission: admission_chain(&config, &backends),
             node_loads: NodeLoads::default(),
             revision_times: RevisionTimes::default(),
+            faults: std::sync::OnceLock::new(),
             quota_turns: Turns::default(),
             storage,
             kinds,

@@ -24,6 +24,7 @@ mod tcp;
 mod worker;
 
 pub use plan::{Config, Held, Plan};
+pub use socket::FRAME_MARK;
 pub use survey::Interface;
 
 use futures::future::BoxFuture;

@@ -11,6 +11,8 @@ use std::io::{self, Read};
 use std::net::{IpAddr, Ipv6Addr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
+/// Packet mark of all frames, by which a drill cuts them. Calico, Cilium and kube-proxy use other bits.
+pub const FRAME_MARK: u32 = 0x35;
 const MAX_FRAME_BYTES: usize = 1514;
 /// Frames that are read at a time, so that a flood delays no heartbeat.
 const MAX_BATCH: usize = 512;
@@ -56,6 +58,8 @@ impl PacketSocket {
     fn filtered(link: &Link, ethertype: u16, checks: &[Check]) -> io::Result<Self> {
         let protocol = i32::from(ethertype.to_be()).into();
         let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), Some(protocol))?;
+        // Before Linux 5.17 this needs `CAP_NET_ADMIN`.
+        let _ = socket.set_mark(FRAME_MARK);
         socket.attach_filter(&filter(link, checks))?;
         nix::sys::socket::bind(socket.as_raw_fd(), &link.address)?;
         let socket = Self(socket);

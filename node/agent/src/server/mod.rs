@@ -119,6 +119,14 @@ impl Server {
                 Ok(text) => json(text),
                 Err(error) => plain(500, &error.to_string()),
             },
+            // `nodes/proxy` reaches this path, so the request carries no order.
+            ["fault-orders"] => match &self.config.fault_orders {
+                Some(orders) => {
+                    orders.notify_one();
+                    plain(200, "ok")
+                }
+                None => plain(404, "404 page not found"),
+            },
             ["runningpods"] => self.running_pods().await,
             ["configz"] => json(configz::encode(&self.config).to_string()),
             ["logs", ref file @ ..] => node_logs::serve(&self.config, file).await,
