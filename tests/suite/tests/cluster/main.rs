@@ -7,6 +7,7 @@
 mod autoscaling;
 mod certificates;
 mod cloud;
+mod component_ports;
 mod controllers;
 mod costly_requests;
 #[cfg(feature = "csi-driver")]
