@@ -38,6 +38,7 @@ mod network;
 mod node;
 mod policy;
 mod rbac;
+mod resource;
 mod storage;
 
 #[cfg(test)]

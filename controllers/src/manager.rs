@@ -12,7 +12,7 @@ use crate::{
     error::Error,
     gc, network, node,
     pause::with_pause,
-    policy, rbac, storage,
+    policy, rbac, resource, storage,
     watch::Watch,
 };
 use client::{Client, Informers, queue::Queue};
@@ -69,6 +69,8 @@ pub const CONTROLLERS: &[&Controller] = &[
     &storage::ephemeral_volume::DEF,
     &storage::local_provisioner::DEF,
     &storage::storage_version_migrator::DEF,
+    &resource::resourceclaim::DEF,
+    &resource::device_taint_eviction::DEF,
     &policy::disruption::DEF,
     &policy::validatingadmissionpolicy_status::DEF,
     &rbac::clusterrole_aggregation::DEF,
