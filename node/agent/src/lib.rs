@@ -15,6 +15,7 @@
 mod config;
 mod ctx;
 mod device_plugins;
+mod dra_drivers;
 mod error;
 mod events;
 mod eviction;

@@ -67,6 +67,9 @@ impl ContainerStart<'_> {
         let added =
             crate::device_plugins::add_to(&self.ctx.devices.manager, self.pod, &mut config).await;
         added.map_err(|error| invalid(error.text()))?;
+        Box::pin(super::resource_claims::add_to(self.ctx, self.pod, &mut config))
+            .await
+            .map_err(invalid)?;
         config.pid_target = self.pid_target().map_err(invalid)?;
         config
             .labels

@@ -431,11 +431,9 @@ impl Worker {
             ips: self.ctx.config.node_ips().iter().map(|ip| ip.to_string()).collect(),
             runtime_name: self.ctx.runtime_version.name.clone(),
         };
-        crate::device_plugins::with_health(
-            &self.ctx.devices.manager,
-            &self.handle.id.uid,
-            status::status(self.view(), &host),
-        )
+        let (devices, status) = (&self.ctx.devices.manager, status::status(self.view(), &host));
+        let status = crate::device_plugins::with_health(devices, &self.handle.id.uid, status);
+        super::resource_claims::with_claims(&devices.claims, &self.pod, status)
     }
 
     async fn wait(&self, wake_at: Option<Instant>) {

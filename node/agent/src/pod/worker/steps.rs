@@ -1,7 +1,7 @@
 //! The steps of a [`Plan`](crate::pod::plan::Plan), taken for the Pod of one worker.
 
 use super::Worker;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::metrics::measured;
 use crate::node::runtime_health::when_present;
 use crate::pod::container_start::{ContainerStart, StartError, run_post_start_hook};
@@ -12,7 +12,9 @@ use crate::pod::probe::check::Target;
 use crate::pod::runtime_pod::{UNKNOWN_EXIT_CODE, is_running};
 use crate::pod::spec::{self, ContainerKind};
 use crate::pod::worker_state::{FailureReason, RETRY_DELAY, container_statuses};
-use crate::pod::{api_object, networking, probe, resize, sandbox, single_instance};
+use crate::pod::{
+    api_object, networking, probe, resize, resource_claims, sandbox, single_instance,
+};
 use crate::volume;
 use client::events::Type;
 use k8s_openapi::api::core::v1::Container;
@@ -59,6 +61,10 @@ impl Worker {
     /// Creates volumes, network and sandbox. After a failure, the plan tries again later.
     async fn create_sandbox(&mut self, attempt: u32) {
         self.create_log_dir();
+        if let Err(why) = Box::pin(resource_claims::prepare(&self.ctx, &self.pod)).await {
+            let message = format!("Failed to prepare dynamic resources: {why}");
+            return self.sandbox_failed(FailureReason::FailedPrepareDynamicResources, message);
+        }
         let (ctx, handle, pod) = (&self.ctx, &self.handle, &self.pod);
         let volumes = async {
             if ctx.config.create_files {
@@ -373,6 +379,8 @@ impl Worker {
             self.volumes = volume::Volumes::default();
             volume::remove(&self.ctx, &self.handle.id.uid).await?;
         }
+        let claims = &self.ctx.devices.manager.claims;
+        Box::pin(claims.unprepare(&self.handle.id.uid)).await.map_err(Error::Pod)?;
         if self.is_evicted() || self.state.is_reclaimed {
             self.state.last_statuses = container_statuses(&self.status());
             for container in &self.runtime_pod.containers {
