@@ -3,13 +3,16 @@
 
 use crate::{
     framework::{Handle, Reserved, Stage},
+    gang::{binding, cycle::Decision, groups::Groups, placement::Member},
     metrics::{self, METRICS},
     pod_info::PodInfo,
     state::{Outcome, Shared},
 };
 use api::meta::now_rfc3339;
 use client::{Client, DeleteOptions, Patch, events, pod::condition_patch};
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::scheduling::v1beta1::PodGroup;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::{collections::HashMap, sync::Arc};
@@ -17,6 +20,9 @@ use tokio::time::Instant;
 
 /// Message of the `DisruptionTarget` condition of preempted Pods.
 const PREEMPTION_MESSAGE: &str = "preempting to accommodate a higher priority pod";
+
+/// Requests for the members or victims of one gang that are sent at the same time.
+const GANG_CONCURRENCY: usize = 32;
 
 pub(crate) struct Actions {
     instance: String,
@@ -46,12 +52,19 @@ impl Actions {
                 for one in displaced {
                     self.patch_status(&one, json!({"nominatedNodeName": null})).await;
                 }
-                for victim in victims {
-                    self.preempt(&info, &victim, nominated.as_deref().unwrap_or_default()).await;
-                }
+                self.evict(&info, &victims, nominated.as_deref()).await;
                 if let Some(write) = write {
                     (write.run)(self.handle.of(write.plugin)).await;
                 }
+            }
+            Outcome::Gang { info, decision: Decision::Bind { group, members } } => {
+                Box::pin(self.bind_gang(&info, &group, &members)).await
+            }
+            Outcome::Gang { info, decision: Decision::Wait { victims, displaced } } => {
+                for one in displaced {
+                    self.patch_status(&one, json!({"nominatedNodeName": null})).await;
+                }
+                self.evict(&info, &victims, None).await;
             }
             Outcome::Consult { info, consultation } => {
                 let answers = consultation.run().await;
@@ -73,6 +86,79 @@ impl Actions {
             tracing::warn!(node, error, "Pod not bound");
         }
         self.not_bound(info, reserved, error.as_deref()).await;
+    }
+
+    /// The binding cycle of a gang.
+    async fn bind_gang(&self, stand_in: &Arc<PodInfo>, group: &PodGroup, members: &[Member]) {
+        let results = match self.bind_together(group, members).await {
+            Ok(()) => vec![Ok(()); members.len()],
+            Err(binding::Error::Rejected(error)) => vec![Err(error); members.len()],
+            Err(binding::Error::Unsupported(cause)) => {
+                let note = format!("Binding {} Pods one by one: {cause}", members.len());
+                self.recorder(stand_in).about(
+                    group,
+                    events::Type::Warning,
+                    "BindingNotAtomic",
+                    &note,
+                    "Binding",
+                );
+                let mut results = Vec::new();
+                for chunk in members.chunks(GANG_CONCURRENCY) {
+                    results.extend(
+                        join_all(chunk.iter().map(|one| self.bind(&one.info, &one.node))).await,
+                    );
+                }
+                let worded =
+                    |error: client::Error| format!("Binding rejected: {}", stdx::chain(&error));
+                results.into_iter().map(|result| result.map_err(worded)).collect()
+            }
+        };
+        for (one, result) in members.iter().zip(&results) {
+            match result {
+                Ok(()) => self.bound(&one.info, &one.node, &one.reserved),
+                Err(error) => self.not_bound(&one.info, &one.reserved, Some(error)).await,
+            }
+        }
+        let mut state = self.shared.state.lock();
+        if let Some(error) = results.into_iter().find_map(Result::err) {
+            tracing::warn!(group = stand_in.uid, error, "gang not bound");
+            state.binding_failed(stand_in, true, Instant::now());
+        } else {
+            state.binding_succeeded(&stand_in.uid);
+            // It may have lost a member meanwhile.
+            state.cluster.data.get_mut::<Groups>().touch(&stand_in.uid);
+        }
+        self.shared.changed.notify_one();
+    }
+
+    async fn bind_together(
+        &self,
+        group: &PodGroup,
+        members: &[Member],
+    ) -> Result<(), binding::Error> {
+        for chunk in members.chunks(GANG_CONCURRENCY) {
+            let results = join_all(
+                chunk.iter().map(|one| self.pre_bind(&one.info, &one.node, &one.reserved)),
+            )
+            .await;
+            results.into_iter().collect::<Result<(), _>>().map_err(binding::Error::Rejected)?;
+        }
+        let profiles = self.shared.state.lock().cluster.profiles.clone();
+        let binder = profiles.extenders.iter().find(|one| !one.settings.bind_verb.is_empty());
+        if binder.is_some_and(|binder| members.iter().any(|one| binder.is_interested_in(&one.info)))
+        {
+            return Err(binding::Error::Unsupported("an extender binds them".into()));
+        }
+        binding::bind(&self.client, group, members).await
+    }
+
+    async fn evict(&self, preemptor: &PodInfo, victims: &[Arc<PodInfo>], nominated: Option<&str>) {
+        for chunk in victims.chunks(GANG_CONCURRENCY) {
+            join_all(chunk.iter().map(|one| {
+                self.preempt(preemptor, one, nominated.or(one.node_name()).unwrap_or_default())
+            }))
+            .await;
+        }
     }
 
     /// Runs the PreBind stage.
@@ -179,7 +265,8 @@ impl Actions {
         let deleted = self.client.delete::<Pod>(&victim.namespace, &victim.name, &options).await;
         match deleted {
             Ok(_) => {
-                let note = format!("Preempted by pod {} on node {node}", preemptor.uid);
+                let kind = if preemptor.is_stand_in() { "pod group" } else { "pod" };
+                let note = format!("Preempted by {kind} {} on node {node}", preemptor.uid);
                 self.recorder(preemptor).about(
                     &*victim.pod,
                     events::Type::Normal,
@@ -232,7 +319,7 @@ impl Actions {
 }
 
 /// The `PodScheduled` condition to write; `None` if the Pod has it already.
-fn wanted_condition(pod: &Pod, message: &str) -> Option<Value> {
+pub(crate) fn wanted_condition(pod: &Pod, message: &str) -> Option<Value> {
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
     let current: Option<&PodCondition> =
         conditions.into_iter().flatten().find(|one| one.type_ == "PodScheduled");

@@ -7,6 +7,7 @@
 //! overcommit a node.
 
 mod actions;
+mod backfill;
 mod cache;
 mod cluster;
 mod config;
@@ -17,6 +18,7 @@ mod diagnosis;
 mod event;
 mod extender;
 mod framework;
+mod gang;
 mod metrics;
 mod node_info;
 mod plugins;
@@ -24,13 +26,17 @@ mod pod_info;
 mod preemption;
 mod profiles;
 mod queue;
+mod reporter;
 mod resources;
 mod scoring;
 mod service;
+#[cfg(test)]
+mod simulation;
 mod sources;
 mod state;
 #[cfg(test)]
 mod testing;
+mod timing;
 mod topology_counts;
 mod verdict;
 mod volumes;
@@ -39,6 +45,7 @@ mod workloads;
 pub use config::Config;
 pub use configuration::{Configuration, lease_name};
 pub use framework::{Finding, Fix};
+pub use gang::cycle::Decision;
 pub use service::{Error, run, start_informers};
 // For `examples/decisions.rs`.
 pub use {

@@ -11,6 +11,7 @@ use crate::{
     diagnosis,
     extender::Advice,
     framework::{DisruptionBudget, Failure, Reason, Snapshot, Verdict},
+    gang::groups::Groups,
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
@@ -134,17 +135,7 @@ fn has_terminating_victims(pod: &PodInfo, snapshot: &Snapshot) -> bool {
     snapshot.named(nominated).is_some_and(|node| {
         node.pods
             .iter()
-            .any(|one| one.terminating && one.priority < pod.priority && was_preempted(one))
-    })
-}
-
-/// Whether a Pod was evicted by preemption.
-fn was_preempted(pod: &PodInfo) -> bool {
-    let conditions = pod.pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    conditions.into_iter().flatten().any(|one| {
-        one.type_ == "DisruptionTarget"
-            && one.status == "True"
-            && one.reason.as_deref() == Some("PreemptionByScheduler")
+            .any(|one| one.terminating && one.priority < pod.priority && one.was_preempted())
     })
 }
 
@@ -187,12 +178,13 @@ pub(crate) fn select_victims(
             victims.push(one);
         }
     }
+    Groups::complete_victims(snapshot.data, pod.priority, &mut victims);
     victims.sort_by_key(|one| importance(one));
     Ok(Candidate { node: node.name.clone(), victims, budget_violations })
 }
 
 /// Sort key that puts the most important Pod first: by priority, then by age.
-fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, String) {
+pub(crate) fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, String) {
     (Reverse(pod.priority), start_time(pod), pod.uid.clone())
 }
 
@@ -202,7 +194,7 @@ fn start_time(pod: &PodInfo) -> Option<Timestamp> {
 }
 
 /// Separates the Pods whose eviction would violate a disruption budget from the others.
-fn split_by_budgets(
+pub(crate) fn split_by_budgets(
     pods: Vec<Arc<PodInfo>>,
     budgets: &[DisruptionBudget],
 ) -> (Vec<Arc<PodInfo>>, Vec<Arc<PodInfo>>) {

@@ -69,6 +69,8 @@ async fn schedule_until_shutdown(
     sources.feeds.start_polls(&handle, &shutdown);
     tracing::info!(nodes = sources.nodes.len(), "scheduler started");
     let actions = Arc::new(Actions::new(&config.instance, handle, shared.clone()));
+    let (reporting, stop) = (crate::reporter::run(actions.clone()), shutdown.clone());
+    stdx::task::spawn("scheduler-report", async move { stop.guard(reporting).await.unwrap_or(()) });
     let writers = Arc::new(Semaphore::new(config.parallelism));
     let mut flush = tokio::time::interval(FLUSH_INTERVAL);
     loop {
@@ -86,7 +88,8 @@ async fn schedule_until_shutdown(
             let span = tracing::error_span!("binding_cycle", pod = outcome.info().key());
             let is_serial = matches!(outcome, Outcome::Consult { .. });
             // Pods that wait minutes for their volumes must not keep others from being bound.
-            let is_slow = matches!(&outcome, Outcome::Bind { reserved, .. } if reserved.is_slow());
+            let is_slow = matches!(&outcome, Outcome::Bind { reserved, .. } if reserved.is_slow())
+                || matches!(&outcome, Outcome::Gang { decision, .. } if decision.is_slow());
             let permit = (!is_slow).then_some(permit);
             let write = async move {
                 stop.guard(actions.perform(outcome)).await;

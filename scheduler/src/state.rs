@@ -2,6 +2,7 @@
 //! Synchronous, without I/O.
 
 use crate::{
+    backfill::{line::Line, planner},
     cluster::Cluster,
     config::Config,
     consultation::Consultation,
@@ -12,10 +13,13 @@ use crate::{
     framework::{
         DisruptionBudget, Failure, Listers, Nomination, Remedy, Reserved, Snapshot, Stage, Write,
     },
+    gang::{self, cycle::Decision, groups::Groups, placement::Request},
     metrics::METRICS,
+    plugins::extenders,
     pod_info::PodInfo,
     profiles::Profiles,
     queue::Queue,
+    timing::Timing,
 };
 use client::selector::Labels;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -44,6 +48,8 @@ pub enum Outcome {
         displaced: Vec<Arc<PodInfo>>,
         write: Option<Write>,
     },
+    /// The cycle of a gang, whose stand-in is `info`.
+    Gang { info: Arc<PodInfo>, decision: Decision },
     /// Extenders have to answer before the cycle of this Pod, and of any other.
     Consult { info: Arc<PodInfo>, consultation: Consultation },
 }
@@ -54,6 +60,7 @@ impl Outcome {
         match self {
             Self::Bind { info, .. }
             | Self::Consult { info, .. }
+            | Self::Gang { info, .. }
             | Self::Unschedulable { info, .. } => info,
         }
     }
@@ -111,23 +118,26 @@ impl State {
 
     /// As [`Self::set_pod`], with the precomputed values.
     pub(crate) fn set_pod_info(&mut self, info: Arc<PodInfo>, now: Instant) {
-        if info.is_finished() {
+        if gang::cycle::holds_back(&mut self.cluster, &info) {
+            planner::dequeue(&mut self.cluster, &mut self.queue, &info.uid);
+        } else if info.is_finished() {
             self.pod_removed(&info, now);
         } else if info.node_name().is_some() {
             self.pod_bound(info, now);
         } else if info.terminating || self.cluster.profiles.find(&info).is_none() {
-            self.queue.remove(&info.uid);
+            planner::dequeue(&mut self.cluster, &mut self.queue, &info.uid);
             self.cluster.cache.nominate(&info, None);
         } else if !self.cluster.cache.is_placed(&info.uid) {
             if info.nominated_node().is_some() {
                 self.cluster.cache.nominate(&info, info.nominated_node());
             }
-            self.queue.add_or_update(info, now);
+            planner::enqueue(&mut self.cluster, &mut self.queue, info, now);
         }
     }
 
     fn pod_bound(&mut self, info: Arc<PodInfo>, now: Instant) {
         self.queue.remove_bound(&info.uid);
+        self.cluster.data.get_mut::<Line>().leave(&info.uid);
         match self.cluster.cache.set_pod(info.clone()) {
             None => self.queue.handle_event(&Event::PodBound(&info), now),
             Some(old) => {
@@ -137,12 +147,17 @@ impl State {
     }
 
     pub(crate) fn remove_pod(&mut self, pod: Arc<Pod>, now: Instant) {
-        self.pod_removed(&PodInfo::new(pod), now);
+        let info = PodInfo::new(pod);
+        if let Some(key) = &info.group {
+            self.cluster.data.get_mut::<Groups>().touch(key).remove_pod(&info.uid);
+        }
+        self.pod_removed(&info, now);
     }
 
     fn pod_removed(&mut self, info: &PodInfo, now: Instant) {
-        self.queue.remove(&info.uid);
+        planner::dequeue(&mut self.cluster, &mut self.queue, &info.uid);
         if let Some(counted) = self.cluster.cache.remove_pod(&info.uid) {
+            planner::room_freed(&self.cluster, &mut self.queue);
             self.queue.handle_event(&Event::PodRemoved(&counted), now);
         }
     }
@@ -178,6 +193,8 @@ impl State {
         budgets: &dyn Fn() -> Vec<DisruptionBudget>,
         now: Instant,
     ) -> Option<Outcome> {
+        gang::cycle::sync(&mut self.cluster, &mut self.queue, now);
+        planner::advance(&mut self.cluster, &mut self.queue, now);
         let consulted = self.consulted.take();
         let consulted =
             consulted.and_then(|(uid, answers)| Some((self.queue.get(&uid)?.clone(), answers)));
@@ -188,7 +205,7 @@ impl State {
             return Some(outcome);
         }
         let info = self.queue.pop(now)?;
-        let pods = std::slice::from_ref(&info);
+        let pods = &gang::cycle::members(&self.cluster, &info);
         Some(match Consultation::prepare(&self.cluster, pods, listers, budgets, &mut self.start) {
             Some(consultation) => Outcome::Consult { info, consultation },
             None => self.cycle(info, listers, budgets, now),
@@ -208,9 +225,18 @@ impl State {
     ) -> Outcome {
         // Level error: the span exists under every log filter.
         let _span = tracing::error_span!("scheduling_cycle", pod = info.key()).entered();
-        let rejection = match self.select(&info, listers, budgets) {
+        if info.is_stand_in() {
+            let (cluster, queue) = (&mut self.cluster, &mut self.queue);
+            let decision = gang::cycle::Cycle { cluster, queue, stand_in: &info, budgets, now }
+                .run(listers, &mut self.start);
+            return Outcome::Gang { info, decision };
+        }
+        let mut rejection = match self.select(&info, listers, budgets) {
             Ok(node) => match self.cluster.reserve(&info, &node, listers) {
-                Ok(reserved) => return Outcome::Bind { info, node, reserved },
+                Ok(reserved) => {
+                    self.cluster.data.get_mut::<Line>().start(&info.uid);
+                    return Outcome::Bind { info, node, reserved };
+                }
                 Err((plugin, verdict)) => {
                     let snapshot = self.cluster.snapshot(&info, listers);
                     let before = Some((plugin, verdict.reasons().to_vec()));
@@ -224,6 +250,17 @@ impl State {
         self.queue.mark_unschedulable(&info.uid, &rejection.plugins, now);
         if let Some(delay) = rejection.retry_after {
             self.queue.retry_at(&info.uid, now + delay);
+        }
+        if !matches!(rejection.remedy.nomination, Nomination::Clear)
+            || rejection.plugins.contains(&extenders::NAME)
+        {
+            self.cluster.data.get_mut::<Line>().stand_aside(&info.uid, now);
+        } else if info.timing != Timing::default() {
+            // Extenders were asked only about nodes that have room now.
+            *self.cluster.data.get_mut() = Answers::default();
+            let mut request = Request::new(vec![info.clone()], 1, listers);
+            rejection.remedy.message +=
+                &planner::reserve(&mut self.cluster, &mut self.queue, &info, &mut request, now);
         }
         self.nominate(info, rejection.remedy)
     }
@@ -282,6 +319,9 @@ impl State {
 
     /// Removes a Pod from its node whose binding was not written; queues it again if `retry`.
     pub(crate) fn binding_failed(&mut self, info: &Arc<PodInfo>, retry: bool, now: Instant) {
+        if let Some(key) = &info.group {
+            self.cluster.data.get_mut::<Groups>().touch(key);
+        }
         if self.cluster.cache.forget_assumed(&info.uid) {
             self.queue.handle_event(&Event::PodRemoved(info), now);
         }

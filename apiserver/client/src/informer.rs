@@ -135,6 +135,9 @@ impl Informers {
         accept: Option<&'static str>,
         is_optional: bool,
     ) -> Informer<K> {
+        // Upstream's API server lacks this version by default, and so do older masters.
+        let is_optional =
+            is_optional || (resource.group == "scheduling.k8s.io" && resource.version == "v1beta1");
         let key = (TypeId::of::<K>(), resource.clone(), selection.clone(), is_optional);
         let mut all = self.all.lock();
         if let Some(running) = all.get(&key)

@@ -3,9 +3,11 @@
 
 pub(crate) mod balanced_allocation;
 pub(crate) mod data_locality;
+pub(crate) mod deadline;
 pub(crate) mod default_binder;
 pub(crate) mod default_preemption;
 pub(crate) mod extenders;
+pub(crate) mod gang_scheduling;
 pub(crate) mod image_locality;
 pub(crate) mod inter_pod_affinity;
 pub(crate) mod node_affinity;
@@ -74,6 +76,9 @@ pub(crate) const REGISTRY: &[Row] = &[
     Row::new("VolumeZone", &[Filter], |_| Box::new(volume_zone::VolumeZone)),
     Row::new("PodTopologySpread", &[Filter, Score], pod_topology_spread::build).weight(2),
     Row::new("InterPodAffinity", &[Filter, Score], inter_pod_affinity::build).weight(2),
+    Row::new(gang_scheduling::NAME, &[Filter], |_| Box::new(gang_scheduling::GangScheduling))
+        .feeds(gang_scheduling::feeds),
+    Row::new(deadline::NAME, &[Filter], |_| Box::new(deadline::Deadline)),
     // The last filter: a node that it rejects fits otherwise.
     Row::new(data_locality::NAME, &[Filter, PostFilter, Score], data_locality::build).weight(5),
     Row::new("DefaultPreemption", &[PostFilter], default_preemption::build),

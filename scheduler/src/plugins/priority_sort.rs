@@ -1,4 +1,4 @@
-//! Orders the queue by priority.
+//! Orders the queue by priority, then by latest start.
 
 use crate::{
     framework::{Plugin, SortKey},
@@ -10,6 +10,6 @@ pub(crate) struct PrioritySort;
 
 impl Plugin for PrioritySort {
     fn sort_key(&self, pod: &PodInfo) -> SortKey {
-        (Reverse(pod.priority), 0)
+        (Reverse(pod.priority), pod.timing.urgency(jiff::Timestamp::now()))
     }
 }

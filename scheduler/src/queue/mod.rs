@@ -217,6 +217,17 @@ impl Queue {
         }
     }
 
+    /// Activates a Pod ahead of the others with its key.
+    pub(crate) fn promote(&mut self, uid: &str) {
+        self.activate(uid);
+        let Some(queued) = self.pods.get_mut(uid).filter(|one| one.state == State::Active) else {
+            return;
+        };
+        self.active.remove(&(active_key(queued), uid.to_owned()));
+        queued.since = self.begin;
+        self.active.insert((active_key(queued), uid.to_owned()));
+    }
+
     /// Limits the wait of an unschedulable Pod.
     pub(crate) fn retry_at(&mut self, uid: &str, time: Instant) {
         if let Some(State::Unschedulable { since, retry }) =
