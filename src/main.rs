@@ -2,6 +2,7 @@
 
 mod api_address;
 mod apiserver;
+mod backup;
 mod bootstrap_token;
 mod certificate_metrics;
 mod certs;

@@ -61,6 +61,17 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    fn start_backups(&self, store: &store::Handle) {
+        let data_dir = self.store.data_dir.as_deref().unwrap_or(DATA_DIR.as_ref());
+        crate::backup::service::start(
+            store,
+            &self.store.name,
+            data_dir,
+            &self.api.cert_dir,
+            self.api.encryption.config().file,
+        );
+    }
+
     fn wants(&self, component: &str) -> bool {
         self.components.iter().any(|one| one == component)
     }
@@ -83,6 +94,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let cloud = args.cloud.config(args.elected.cluster_cidr)?;
     crate::process_setup::protect_from_oom_killer();
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
+    args.start_backups(&replica.store);
     // The controllers need the combined permissions of many ServiceAccounts.
     let client = replica.client("system:kube-controller-manager", &["system:masters"]);
     let mut elected = Elected::new(&args, &replica.server.config, client);

@@ -1,5 +1,6 @@
 //! `trireme status`: state of members, nodes and leaders, as reported by each member.
 
+mod backups;
 mod verdict;
 
 use anyhow::{Context, Result, ensure};
@@ -85,6 +86,7 @@ struct MemberRow {
     client_url: String,
     #[serde(flatten)]
     store: StoreRow,
+    backup: Option<backups::BackupRow>,
 }
 
 /// State of a member's database; `null` values if it does not respond.
@@ -271,6 +273,7 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
 
 fn member(master: &Master, response: Option<(StatusResponse, String)>) -> MemberRow {
     let store = response.as_ref().map(|(status, metrics)| StoreRow::new(status, metrics));
+    let backup = response.as_ref().and_then(|(_, metrics)| backups::BackupRow::of(metrics));
     let response = response.map(|(status, _)| status);
     let process = master.process.unwrap_or_default();
     let header = response.as_ref().and_then(|response| response.header.as_ref());
@@ -296,6 +299,7 @@ fn member(master: &Master, response: Option<(StatusResponse, String)>) -> Member
         api_url: master.api_url.clone(),
         client_url: master.client_url.clone(),
         store: store.unwrap_or_default(),
+        backup,
     }
 }
 
@@ -414,6 +418,9 @@ fn table(report: &Report) {
     }
     terminal::line("");
     report.api_address.iter().for_each(terminal::line);
+    for row in &report.members {
+        row.backup.iter().for_each(|backup| backup.print(&row.name));
+    }
     for (name, holder) in &report.leaders {
         terminal::line(format!("leader of {name}: {}", holder.as_deref().unwrap_or("none")));
     }

@@ -141,7 +141,7 @@ pub(crate) struct ApiFlags {
     #[command(flatten)]
     authorization: AuthorizationFlags,
     #[command(flatten)]
-    encryption: EncryptionFlags,
+    pub encryption: EncryptionFlags,
     #[command(flatten)]
     audit: AuditFlags,
 }

@@ -23,6 +23,7 @@ pub(crate) mod join_string;
 mod node_flags;
 pub(crate) mod pki;
 pub(crate) mod ports;
+pub(crate) mod recover;
 pub(crate) mod rejoin;
 mod removal;
 pub(crate) mod restored_store;

@@ -29,6 +29,27 @@ pub(crate) fn with_tls(endpoint: Endpoint, tls: ClientTlsConfig) -> Result<Endpo
     Ok(endpoint.tls_config(tls)?)
 }
 
+/// Connection to the first reachable URL.
+pub(super) async fn channel(dir: &Path, urls: &[String]) -> Result<Channel> {
+    let read = |name: &str| {
+        let path = dir.join(name);
+        std::fs::read(&path).with_context(|| format!("reading {}", path.display()))
+    };
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+        .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
+    let mut failed = None;
+    for url in urls {
+        let endpoint = with_tls(Endpoint::from_shared(url.clone())?, tls.clone())?;
+        match endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await {
+            Ok(channel) => return Ok(channel),
+            Err(error) => failed = Some(anyhow::Error::new(error).context(url.clone())),
+        }
+    }
+    let failed = failed.context("no master is known")?;
+    Err(failed.context("connecting to the store of another master (port 2379)"))
+}
+
 /// Membership client of a store.
 pub(crate) struct StoreMembers {
     client: Client,
@@ -37,23 +58,7 @@ pub(crate) struct StoreMembers {
 impl StoreMembers {
     /// Connects to the first reachable URL, with the client certificate of a directory.
     pub(crate) async fn connect(dir: &Path, urls: &[String]) -> Result<Self> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            std::fs::read(&path).with_context(|| format!("reading {}", path.display()))
-        };
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read("ca.crt")?))
-            .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
-        let mut failed = None;
-        for url in urls {
-            let endpoint = with_tls(Endpoint::from_shared(url.clone())?, tls.clone())?;
-            match endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await {
-                Ok(channel) => return Ok(Self { client: ClusterClient::new(channel) }),
-                Err(error) => failed = Some(anyhow::Error::new(error).context(url.clone())),
-            }
-        }
-        let failed = failed.context("no master is known")?;
-        Err(failed.context("connecting to the store of another master (port 2379)"))
+        Ok(Self { client: ClusterClient::new(channel(dir, urls).await?) })
     }
 
     /// Linearizable member list.

@@ -74,6 +74,7 @@ async fn run_store(args: &Args, interrupted: &Shutdown) -> Result<()> {
     };
     let store = store?;
     let serving = serve_store(clients, &store, &stop).await?;
+    args.start_backups(&store);
     if let Some(closed) = interrupted.guard(store.closed()).await {
         return closed.context("store stopped");
     }

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 
 use super::names;
+use crate::backup::settings as backups;
 
 pub(crate) const API_ADDRESS: &str = "api-address";
 pub(crate) const ENDPOINT: &str = "control-plane-endpoint";
@@ -35,6 +36,24 @@ pub(crate) const SETTINGS: &[Setting] = &[
         default: "",
         help: "further names and IP addresses in the certificates of all masters, with commas",
         check: |text| names::certificate_names(text).map(drop),
+    },
+    Setting {
+        name: backups::INTERVAL,
+        default: "1h",
+        help: "time between two backups of each master; 0 turns them off",
+        check: |text| backups::interval(text).map(drop),
+    },
+    Setting {
+        name: backups::RETENTION,
+        default: "24",
+        help: "number of its newest backups that each master keeps",
+        check: |text| backups::count(text, 1).map(drop),
+    },
+    Setting {
+        name: backups::RETENTION_DAYS,
+        default: "7",
+        help: "number of days whose last backup is kept too",
+        check: |text| backups::count(text, 0).map(drop),
     },
 ];
 

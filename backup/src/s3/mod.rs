@@ -130,7 +130,8 @@ impl Bucket {
         let mut all: Vec<_> =
             listed.iter().filter_map(|object| Some((series.time(&object.name)?, 0))).collect();
         if !all.contains(&(manifest.time, 0)) {
-            self.0
+            _ = self
+                .0
                 .send(
                     Method::PUT,
                     &self.target(&url(manifest.time))?,

@@ -66,6 +66,8 @@ pub async fn create_successor_log(config: &Config, predecessors: &[u64]) -> Resu
     let first = voters.keys().next().copied().unwrap_or(config.id);
     log.save_vote(&Vote::new(at.leader_id.term, first)).await.map_err(failed)?;
     log.purge(at).await.map_err(failed)?;
+    log.sync().await.map_err(failed)?;
+    // Releases the lock now: the member may start at once.
     log.close().await.map_err(failed)?;
     let members = Membership::new(vec![voters.keys().copied().collect()], voters)
         .map_err(|error| Error::Config(error.to_string()))?;

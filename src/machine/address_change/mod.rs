@@ -7,5 +7,5 @@
 //! After the restart, a master updates its member's URL in the store, and a node requests a serving certificate.
 
 pub(crate) mod command;
-mod rewrite;
+pub(super) mod rewrite;
 pub(crate) mod service;

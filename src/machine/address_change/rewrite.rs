@@ -12,7 +12,7 @@ const FLAGS: [(&str, &str); 2] = [("server", "advertise-address"), ("node", "nod
 const KUBECONFIGS: [&str; 4] = ["admin", "kubelet", "proxy", "bootstrap-kubelet"];
 
 /// Addresses in the config file of a command, or of all; the master's first.
-pub(super) fn configured(only: Option<&str>) -> Vec<IpAddr> {
+pub(crate) fn configured(only: Option<&str>) -> Vec<IpAddr> {
     let selected = FLAGS.iter().filter(|(command, _)| only.is_none_or(|only| only == *command));
     let lists = selected.filter_map(|&(command, flag)| {
         files::read_flags(command).ok()?[flag].as_str()?.parse::<PerFamily<IpAddr>>().ok()
@@ -30,14 +30,14 @@ pub(super) fn marker() -> std::path::PathBuf {
 }
 
 /// Locks the files against the other services of this machine, until the result is dropped.
-pub(super) fn lock() -> Result<File> {
+pub(crate) fn lock() -> Result<File> {
     let locked = File::open(CONFIG_DIR).and_then(|dir| dir.lock().map(|()| dir));
     locked.with_context(|| format!("locking {CONFIG_DIR}"))
 }
 
 /// Replaces an address; the caller has the [`lock`]. The config files come last, so that an interrupted change is
 /// found again.
-pub(super) fn replace(old: IpAddr, new: IpAddr) -> Result<()> {
+pub(crate) fn replace(old: IpAddr, new: IpAddr) -> Result<()> {
     renewal::change_names(&files::pki(), &[new.to_string()].into(), &[old.to_string()].into())?;
     // On a node, they list only masters, one of which may now have the old address.
     let is_master = files::config("server.yaml").exists();

@@ -5,6 +5,7 @@
 //! [`harness::Slot`]. Long scenarios, and tests that download something, are in modules named `slow`.
 
 mod autoscaling;
+mod backups;
 mod certificates;
 mod cloud;
 mod component_ports;
