@@ -15,7 +15,7 @@ use stdx::backoff::Backoff;
 
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const KIND: &str = "KubeSchedulerConfiguration";
-const MAX_BYTES: usize = 256 << 10;
+const MAX_BYTES: usize = 100 << 10;
 const MAX_PROFILES: usize = 100;
 /// Fields that tune upstream's process, and have no effect here.
 const IGNORED: [&str; 6] = [
@@ -111,7 +111,7 @@ impl Configuration {
 }
 
 /// Decodes YAML without its null fields, which Go reads as missing.
-pub(crate) fn decode(text: &str) -> Result<Value, serde_yaml_ng::Error> {
+fn decode(text: &str) -> Result<Value, serde_yaml_ng::Error> {
     fn drop_nulls(value: &mut Value) {
         match value {
             Value::Object(fields) => {

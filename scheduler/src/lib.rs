@@ -17,6 +17,7 @@ mod cycle;
 mod diagnosis;
 mod event;
 mod extender;
+mod following;
 mod framework;
 mod gang;
 mod metrics;
@@ -40,13 +41,15 @@ mod timing;
 mod topology_counts;
 mod verdict;
 mod volumes;
+pub mod why;
 mod workloads;
 
 pub use config::Config;
 pub use configuration::{Configuration, lease_name};
+pub use following::{CONFIG_MAP, Source, check_config_map};
 pub use framework::{Finding, Fix};
 pub use gang::cycle::Decision;
-pub use service::{Error, run, start_informers};
+pub use service::{Error, run, run_configured, start_informers};
 // For `examples/decisions.rs`.
 pub use {
     framework::Listers,

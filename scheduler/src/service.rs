@@ -3,7 +3,9 @@
 use crate::{
     actions::Actions,
     config::Config,
+    following::{Current, Source},
     metrics::METRICS,
+    profiles::Profiles,
     sources::Sources,
     state::{Outcome, Shared, State},
 };
@@ -45,11 +47,34 @@ pub fn run(
     informers: Informers,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(schedule_until_shutdown(config, client, informers, shutdown))
+    run_configured(config, Source::default(), client, informers, shutdown)
+}
+
+/// As [`run`], with the profiles of a KubeSchedulerConfiguration whenever `source` has one.
+pub fn run_configured(
+    config: Config,
+    source: Source,
+    client: Client,
+    informers: Informers,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(schedule_until_shutdown(config, source, client, informers, shutdown))
+}
+
+/// Applies the configuration in force.
+fn configure(config: &Config, source: &mut Source, shared: &Shared) {
+    let profiles = match &*source.0.borrow_and_update() {
+        Current::Valid(configuration) => configuration.profiles.clone(),
+        Current::Unknown | Current::Missing => Arc::new(Profiles::standard(config)),
+    };
+    let names = Vec::from_iter(profiles.all.iter().map(|one| one.name.as_str())).join(",");
+    tracing::info!(profiles = names, extenders = profiles.extenders.len(), "scheduler configured");
+    shared.state.lock().configure(profiles);
 }
 
 async fn schedule_until_shutdown(
     config: Config,
+    mut source: Source,
     client: Client,
     informers: Informers,
     shutdown: Shutdown,
@@ -59,11 +84,13 @@ async fn schedule_until_shutdown(
         return Err(Error::Config(text.into()));
     }
     let sources = Sources::new(&informers);
+    drop(shutdown.guard(source.0.wait_for(|current| !matches!(current, Current::Unknown))).await);
     if shutdown.guard(sources.synced()).await.is_none() {
         return Ok(());
     }
     let shared =
         Arc::new(Shared { state: Mutex::new(State::new(config.clone())), changed: Notify::new() });
+    configure(&config, &mut source, &shared);
     let handle = sources.handle(client, &shared);
     sources.subscribe(&shared, &handle, &shutdown);
     sources.feeds.start_polls(&handle, &shutdown);
@@ -77,6 +104,10 @@ async fn schedule_until_shutdown(
         let Some(Ok(permit)) = shutdown.guard(writers.clone().acquire_owned()).await else {
             break;
         };
+        if source.0.has_changed().unwrap_or(false) {
+            configure(&config, &mut source, &shared);
+            sources.apply_existing(&shared);
+        }
         let outcome = {
             let mut state = shared.state.lock();
             METRICS.set_pending(state.queue.sizes());
@@ -107,6 +138,7 @@ async fn schedule_until_shutdown(
         tokio::select! {
             () = shutdown.triggered() => break,
             () = shared.changed.notified() => {}
+            Ok(()) = source.0.changed() => source.0.mark_changed(),
             () = sleep_until(backoff_end) => {}
             _ = flush.tick() => shared.state.lock().queue.flush_unschedulable(Instant::now()),
         }

@@ -1,7 +1,7 @@
 //! Explanations that plugins give to `trireme why`.
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// An obstacle for a Pod.
 #[derive(Clone, Debug, Serialize)]
@@ -45,6 +45,16 @@ impl Fix {
     /// A change of something other than Pod and node.
     pub(crate) fn advice(description: impl Into<String>) -> Self {
         Self::pod(description, Vec::new())
+    }
+
+    /// Removes a field of the Pod.
+    pub(crate) fn remove(description: impl Into<String>, path: &str) -> Self {
+        Self::pod(description, vec![json!({"op": "remove", "path": path})])
+    }
+
+    /// A part of `kubectl uncordon`.
+    pub(crate) fn uncordon(node: &str, node_patch: Vec<Value>) -> Self {
+        Self { node_patch, cost: 40, ..Self::advice(format!("uncordon {node}")) }
     }
 
     pub(crate) fn pod(description: impl Into<String>, pod_patch: Vec<Value>) -> Self {

@@ -16,7 +16,6 @@ use crate::{
 };
 use api::placement::locality::{DATA_NODES, DATA_SETS, LOCALITY_WAIT};
 use serde::Deserialize;
-use serde_json::json;
 use std::{collections::HashMap, time::Duration};
 
 pub(crate) const NAME: &str = "DataLocality";
@@ -208,10 +207,7 @@ impl Plugin for DataLocality {
             format!("waits {seconds}s more for its data: {name} has {here:.0}%, {best} {most:.0}%");
         let key = LOCALITY_WAIT.key;
         let path = format!("/metadata/annotations/{}", key.replace('/', "~1"));
-        let fix = Fix::pod(
-            format!("wait, or remove the annotation {key}"),
-            vec![json!({"op": "remove", "path": path})],
-        );
+        let fix = Fix::remove(format!("wait, or remove the annotation {key}"), &path);
         vec![Finding::new(message).with(Fix { cost: 1, ..fix })]
     }
 

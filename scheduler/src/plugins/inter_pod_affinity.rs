@@ -3,7 +3,7 @@
 
 use crate::{
     event::Event,
-    framework::{Args, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::{AffinityTerm, PodInfo},
     topology_counts::{CountedPods, TermKind, Topology, TopologyCounts},
@@ -153,6 +153,44 @@ impl Plugin for InterPodAffinity {
         }
         let preferences = Preferences::new(pod, snapshot, self.hard_pod_affinity_weight);
         (!preferences.parts.is_empty()).then(|| Box::new(preferences) as Box<dyn Scorer>)
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let (existing, mut found) = (ExistingPods::new(pod, snapshot), Vec::new());
+        let remove = |kind: &str| {
+            let path =
+                format!("/spec/affinity/{kind}/requiredDuringSchedulingIgnoredDuringExecution");
+            Fix::remove(format!("remove the required {kind}"), &path)
+        };
+        let describe = |(term, counts): (&AffinityTerm, &TopologyCounts)| {
+            let key = &term.topology_key;
+            node.label(key).map_or_else(
+                || format!("{} has no {key}", node.name),
+                |value| format!("{key}={value} has {}", counts.at(node)),
+            )
+        };
+        if !existing.satisfies_affinity(node) {
+            let counts =
+                Vec::from_iter(pod.affinity.required.iter().zip(&existing.affinity).map(describe));
+            let message =
+                format!("needs a Pod that matches its podAffinity, {}", counts.join(", "));
+            found.push(Finding::new(message).with(remove("podAffinity")));
+        }
+        let mut anti = pod.affinity.required_anti.iter().zip(&existing.anti_affinity);
+        if let Some(count) = anti.find(|(_, counts)| counts.at(node) > 0).map(describe) {
+            let message = format!("avoids Pods that match its podAntiAffinity, {count}");
+            found.push(Finding::new(message).with(remove("podAntiAffinity")));
+        }
+        if let Some(count @ 1..) =
+            existing.with_anti_affinity.iter().map(|counts| counts.at(node)).max()
+        {
+            let fix = Fix::advice("add a node, or relax the podAntiAffinity of the running Pods");
+            found.push(
+                Finding::new(format!("is kept away by the podAntiAffinity of {count} Pod(s)"))
+                    .with(fix),
+            );
+        }
+        found
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -2,7 +2,9 @@
 
 use crate::{
     event::Event,
-    framework::{Args, Plugin, PreFilter, Scorer, Snapshot, Verdict, normalize_by_highest},
+    framework::{
+        Args, Finding, Fix, Plugin, PreFilter, Scorer, Snapshot, Verdict, normalize_by_highest,
+    },
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
@@ -144,6 +146,53 @@ impl Plugin for NodeAffinity {
 
     fn is_registered_for(&self, event: &Event) -> bool {
         event.node().is_some() || matches!(event, Event::SelfChanged { .. })
+    }
+
+    fn explain_node(&self, pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let has = |key: &str| {
+            node.label(key).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"))
+        };
+        let (name, spec, mut found) = (&node.name, pod.pod.spec.as_ref(), Vec::new());
+        for (key, value) in spec.and_then(|spec| spec.node_selector.as_ref()).into_iter().flatten()
+        {
+            if node.label(key) != Some(value.as_str()) {
+                let path = format!("/spec/nodeSelector/{}", key.replace('/', "~1"));
+                let fix = Fix::remove(format!("remove {key} from the nodeSelector"), &path);
+                found.push(
+                    Finding::new(format!("needs the label {key}={value}, {name} has {}", has(key)))
+                        .with(fix),
+                );
+            }
+        }
+        let affinity = spec.and_then(|spec| spec.affinity.as_ref()?.node_affinity.as_ref());
+        let required = affinity
+            .and_then(|all| all.required_during_scheduling_ignored_during_execution.as_ref());
+        if let Some(names) = named_nodes(pod).filter(|names| !names.contains(name)) {
+            found.push(Finding::new(format!("is meant for {}", names.join(", "))));
+        } else if let Some(required) =
+            required.filter(|_| !matches_any(pod.node_terms.as_deref(), node.object()))
+        {
+            let terms = Vec::from_iter(required.node_selector_terms.iter().map(|term| {
+                let all = term.match_expressions.iter().chain(&term.match_fields).flatten();
+                Vec::from_iter(all.map(|one| {
+                    let values = one.values.as_deref().unwrap_or_default().join(",");
+                    format!(
+                        "{} {} [{values}] ({name} has {})",
+                        one.key,
+                        one.operator,
+                        has(&one.key)
+                    )
+                }))
+                .join(" and ")
+            }));
+            let path = "/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution";
+            let fix = Fix::remove("remove the required node affinity", path);
+            found.push(Finding::new(format!("needs {}", terms.join(", or "))).with(fix));
+        }
+        if !matches_any(self.required.as_deref(), node.object()) {
+            found.push(Finding::new(format!("the addedAffinity of its profile excludes {name}")));
+        }
+        found
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -1,10 +1,11 @@
 //! Rejects nodes without the requested resources, and scores nodes by their allocation.
 
+mod shortage;
 mod strategy;
 
 use crate::{
     event::Event,
-    framework::{Args, Plugin, PreFilter, Reason, Scorer, Snapshot, Verdict},
+    framework::{Args, Finding, Plugin, PreFilter, Reason, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
@@ -113,6 +114,10 @@ impl Plugin for NodeResourcesFit {
             Event::PodRemoved(_) | Event::SelfChanged { .. } => true,
             _ => event.node().is_some(),
         }
+    }
+
+    fn explain_node(&self, pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        shortage::explain(pod, node, |name| !self.settings.ignores(name))
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

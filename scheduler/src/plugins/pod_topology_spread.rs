@@ -4,7 +4,7 @@
 
 use crate::{
     event::Event,
-    framework::{Args, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
     topology_counts::{CountedPods, Topology, TopologyCounts},
@@ -13,6 +13,7 @@ use api::status::FieldError;
 use client::{selector::Selector, toleration::untolerated};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 use serde::Deserialize;
+use serde_json::json;
 
 /// Topology key with one domain per node.
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -119,6 +120,12 @@ impl Constraint {
         }
     }
 
+    /// Count of the emptiest domain; 0 while there are too few domains.
+    fn lowest(&self, counts: &TopologyCounts) -> i64 {
+        let enough = i64::try_from(counts.domains()).unwrap_or(i64::MAX) >= self.min_domains;
+        if enough { counts.lowest() } else { 0 }
+    }
+
     /// Counts the matching Pods by domain, on nodes that have all `required` labels.
     fn count(&self, pod: &PodInfo, snapshot: &Snapshot, required: &[String]) -> TopologyCounts {
         let selector = self.selector.clone();
@@ -161,14 +168,8 @@ fn filter<'a>(
     constraints: Vec<Constraint>,
     domains: Vec<TopologyCounts>,
 ) -> PreFilter<'a> {
-    let lowest: Vec<i64> = constraints
-        .iter()
-        .zip(&domains)
-        .map(|(one, counts)| {
-            let enough = i64::try_from(counts.domains()).unwrap_or(i64::MAX) >= one.min_domains;
-            if enough { counts.lowest() } else { 0 }
-        })
-        .collect();
+    let lowest: Vec<i64> =
+        constraints.iter().zip(&domains).map(|(one, counts)| one.lowest(counts)).collect();
     let matches_itself: Vec<i64> = constraints
         .iter()
         .map(|one| i64::from(one.selector.matches(pod.pod.metadata.labels.as_ref())))
@@ -213,6 +214,45 @@ impl Plugin for PodTopologySpread {
             return None;
         }
         Some(Box::new(Spread::new(pod, snapshot, feasible, constraints, all_keys)))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let constraints = self.constraints(pod, snapshot, "DoNotSchedule");
+        let own = pod
+            .pod
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.topology_spread_constraints.as_deref())
+            .unwrap_or_default();
+        Vec::from_iter(constraints.iter().filter_map(|one| {
+            let (key, counts) = (&one.key, one.count(pod, snapshot, &keys(&constraints)));
+            let at = own.iter().position(|one| {
+                one.topology_key == *key && one.when_unsatisfiable == "DoNotSchedule"
+            });
+            let Some(value) = node.label(key) else {
+                let fix = Fix::advice(format!("give {} the label {key}", node.name));
+                return Some(
+                    Finding::new(format!("spreads over {key}, which {} lacks", node.name))
+                        .with(fix),
+                );
+            };
+            let (there, lowest, allowed) =
+                (counts.domain(counts.domain_of(node)?), one.lowest(&counts), one.max_skew);
+            let skew =
+                there + i64::from(one.selector.matches(pod.pod.metadata.labels.as_ref())) - lowest;
+            let fix = at.map(|at| {
+                let path = format!("/spec/topologySpreadConstraints/{at}/maxSkew");
+                let patch = json!({"op": "add", "path": path, "value": skew});
+                Fix {
+                    cost: 100 - 100 * allowed / skew.max(1),
+                    ..Fix::pod(format!("raise maxSkew for {key} to {skew}"), vec![patch])
+                }
+            });
+            let counts = format!("{key}={value} has {there} Pod(s), the emptiest domain {lowest}");
+            (skew > allowed).then(|| {
+                Finding::new(format!("allows a skew of {allowed}, not {skew}: {counts}")).with(fix)
+            })
+        }))
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -3,13 +3,16 @@
 
 use crate::{
     event::Event,
-    framework::{Args, MAX_SCORE, Plugin, PreFilter, Reservation, Scorer, Snapshot, Verdict},
+    framework::{
+        Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Reservation, Scorer, Snapshot, Verdict,
+    },
     node_info::NodeInfo,
     pod_info::PodInfo,
     scoring::Shape,
     volumes::{
         AssumedVolumes, Claims, Plan, SELECTED_NODE, annotation, binding::Binding,
-        capacity::Capacities, class_of, find_volume, is_accessible, key, size, wanted_size,
+        capacity::Capacities, class_of, find_volume, is_accessible, is_bound, key, size,
+        wanted_size,
     },
 };
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
@@ -205,6 +208,62 @@ impl Plugin for VolumeBinding {
         } else {
             Some(Box::new(Binding { plan, timeout: self.timeout }))
         })
+    }
+
+    fn explain_pod(&self, pod: &PodInfo, snapshot: &Snapshot) -> Vec<Finding> {
+        Vec::from_iter(pod.claims.iter().filter_map(|one| {
+            let (name, alone) = (&one.name, PodInfo { claims: vec![one.clone()], ..pod.clone() });
+            let reason = Claims::look_up(&alone, snapshot.volumes).err()?;
+            let Some(claim) = snapshot.volumes.claim(&pod.namespace, name) else {
+                return Some(Finding::new(reason).with(
+                    (!one.ephemeral).then(|| Fix::advice(format!("create the claim {name}"))),
+                ));
+            };
+            if is_bound(&claim) || claim.metadata.deletion_timestamp.is_some() {
+                return Some(Finding::new(reason));
+            }
+            let (cause, advice) = match (class_of(&claim), snapshot.volumes.class(class_of(&claim)))
+            {
+                (class @ "", _) => (
+                    "it has no StorageClass".into(),
+                    format!("create a PersistentVolume of class {class:?}"),
+                ),
+                (class, None) => (
+                    format!("there is no StorageClass {class}"),
+                    format!("create the StorageClass {class}"),
+                ),
+                (_, Some(class)) => (
+                    format!("it has no volume from {}", class.provisioner),
+                    format!("see kubectl describe pvc {name}"),
+                ),
+            };
+            Some(
+                Finding::new(format!("claim {name} is not bound: {cause}"))
+                    .with(Fix::advice(advice)),
+            )
+        }))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        Vec::from_iter(pod.claims.iter().filter_map(|one| {
+            let alone = PodInfo { claims: vec![one.clone()], ..pod.clone() };
+            let verdict = self.reserve(&alone, snapshot, node).err()?;
+            let claim = snapshot.volumes.claim(&pod.namespace, &one.name)?;
+            let size =
+                &claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0;
+            let reason = verdict.reasons().join(", ").replace("node(s)", &node.name);
+            let fix = (!is_bound(&claim)).then(|| {
+                Fix::advice(format!("provide {size} for claim {} on {}", one.name, node.name))
+            });
+            Some(
+                Finding::new(format!(
+                    "claim {} ({size}, class {:?}): {reason}",
+                    one.name,
+                    class_of(&claim)
+                ))
+                .with(fix),
+            )
+        }))
     }
 
     fn queueing_hint(&self, event: &Event, _pod: &PodInfo) -> bool {
