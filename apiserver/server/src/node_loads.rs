@@ -1,6 +1,7 @@
 //! The [load of all nodes](api::placement::interference), collected from their agents when a client asks. Nothing is
 //! stored, and a cluster without readers measures nothing.
 
+use api::fields;
 use api::placement::interference::{LOADS_PATH, NodeLoad};
 use api::status::Status;
 use bytes::Bytes;
@@ -61,13 +62,17 @@ impl NodeLoads {
     }
 }
 
+/// Names of the nodes that have an agent.
 async fn node_names(storage: &Shared) -> Result<Vec<String>, Status> {
     let prefix = keys::prefix(&keys::folder("", "nodes"), None);
     let mut pages = Pages::of_range(storage.clone(), prefix.clone()..keys::prefix_end(&prefix), 0);
     let mut names = Vec::new();
     while pages.has_more() {
         for item in pages.next(CONCURRENT_NODES).await? {
-            names.push(String::from_utf8_lossy(&item.key[prefix.len()..]).into_owned());
+            let Ok((node, _)) = crate::document::decode_unmanaged(&item.value, 0) else { continue };
+            if fields::integer(&node, "/status/daemonEndpoints/kubeletEndpoint/Port") > Some(0) {
+                names.push(fields::text(&node, "/metadata/name").to_owned());
+            }
         }
     }
     Ok(names)

@@ -10,6 +10,7 @@ pub(crate) mod extenders;
 pub(crate) mod gang_scheduling;
 pub(crate) mod image_locality;
 pub(crate) mod inter_pod_affinity;
+mod interference;
 pub(crate) mod node_affinity;
 pub(crate) mod node_name;
 pub(crate) mod node_ports;
@@ -84,6 +85,9 @@ pub(crate) const REGISTRY: &[Row] = &[
     Row::new("DefaultPreemption", &[PostFilter], default_preemption::build),
     Row::new("NodeResourcesBalancedAllocation", &[Score], balanced_allocation::build),
     Row::new("ImageLocality", &[Score], |_| Box::new(image_locality::ImageLocality)),
+    Row::new("Interference", &[Score], |_| Box::new(interference::Interference))
+        .weight(4)
+        .feeds(interference::feeds),
     Row::new("DefaultBinder", &[Bind], |_| Box::new(default_binder::DefaultBinder)),
     // Enabled by `extenders` in the configuration.
     Row::new(extenders::NAME, &[], |_| Box::<extenders::Extenders>::default()),
