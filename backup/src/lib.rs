@@ -4,6 +4,7 @@ mod archive;
 mod catalog;
 mod error;
 pub mod files;
+pub mod history;
 mod master;
 pub mod metrics;
 mod requests;

@@ -104,12 +104,23 @@ pub fn contents(file: &Path) -> Result<Contents, Error> {
     read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
 }
 
-/// Reads the versions of the wanted keys in a snapshot file, oldest first; blocks. A deletion has version 0.
-pub fn versions(file: &Path, is_wanted: &dyn Fn(&[u8]) -> bool) -> Result<Vec<KeyValue>, Error> {
+/// Reads the versions of the wanted keys in a snapshot file, oldest first, and its compacted revision; blocks.
+/// A deletion has version 0.
+pub fn versions(
+    file: &Path,
+    is_wanted: &dyn Fn(&[u8]) -> bool,
+) -> Result<(Vec<KeyValue>, i64), Error> {
     let read = || {
         let length = fs::metadata(file)?.len();
-        let mut found = Vec::new();
-        Reader::open(file, length - checksum_length(length))?.visit(b"key", |key, value| {
+        let (mut found, mut compacted) = (Vec::new(), 0);
+        let reader = Reader::open(file, length - checksum_length(length))?;
+        reader.visit(b"meta", |key, value| {
+            if key.ends_with(b"CompactRev") {
+                compacted = compacted.max(parse_revision(value)?.0.main);
+            }
+            Ok(())
+        })?;
+        reader.visit(b"key", |key, value| {
             let (revision, is_deletion) = parse_revision(key)?;
             let stored = KeyValue::decode(value).map_err(io::Error::other)?;
             if is_wanted(&stored.key) {
@@ -118,7 +129,7 @@ pub fn versions(file: &Path, is_wanted: &dyn Fn(&[u8]) -> bool) -> Result<Vec<Ke
             }
             Ok(())
         })?;
-        Ok(found)
+        Ok((found, compacted))
     };
     read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
 }
