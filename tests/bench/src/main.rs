@@ -12,6 +12,7 @@ mod figures;
 mod images;
 mod network;
 mod node_loss;
+mod placement;
 mod pods;
 mod scale;
 mod scheduler;
@@ -23,7 +24,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 15] = [
+const BENCHES: [(&str, &str); 16] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
@@ -37,6 +38,7 @@ const BENCHES: [(&str, &str); 15] = [
     ("api", "processor time and memory of the API server, compared with kube-apiserver and etcd"),
     ("lists", "lists of up to 150,000 Pods, compared with kube-apiserver and etcd"),
     ("scheduler", "Pods bound per second on 5,000 nodes, compared with kube-scheduler"),
+    ("placement", "gangs, deadlines, data locality and interference, compared with kube-scheduler"),
     (
         "scale",
         "three masters with 5,000 nodes and 150,000 Pods: heartbeats, a rollout, a lost zone",
@@ -76,6 +78,7 @@ async fn main() -> Result<()> {
             "api" => api::run().await?,
             "lists" => api::run_lists().await?,
             "scheduler" => scheduler::run().await?,
+            "placement" => placement::run().await?,
             "scale" => scale::run().await?,
             "pods" => pods::run().await?,
             "images" => images::run().await?,
