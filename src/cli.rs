@@ -142,6 +142,8 @@ pub(crate) enum Command {
     Man(completion::ManArgs),
     #[command(hide = true)]
     Engine(dev::engines::Args),
+    #[command(hide = true)]
+    Fault(crate::faults::executor::Args),
 }
 
 impl Command {
@@ -199,6 +201,7 @@ impl Command {
             Self::Dns(args) => dns::run(args).await,
             Self::Metrics(args) => metrics::run(args).await,
             Self::Completion(args) => completion::run(&args, Cli::command()),
+            Self::Fault(args) => Box::pin(crate::faults::executor::run(args)).await,
             Self::Engine(args) => dev::engines::run(&args),
             Self::Man(args) => completion::write_manual(&args, Cli::command()),
         }

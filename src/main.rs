@@ -18,6 +18,7 @@ mod dns;
 mod doctor;
 mod elected_flags;
 mod env;
+mod faults;
 mod host;
 mod image;
 mod internal_commands;

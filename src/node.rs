@@ -333,6 +333,7 @@ fn start_agent(
     args.registration.apply(&mut config)?;
     args.cloud.apply(&mut config);
     config.seccomp_default = args.oci.seccomp_default;
+    config.fault_orders = crate::faults::orders::of_agent(&args.kubeconfig, shutdown);
     config.max_pods = args.max_pods;
     config.resources = args.resources.config((!simulated).then(|| args.cgroup_parent.clone()))?;
     let manifests = args.pod_manifest_path.clone();

@@ -148,6 +148,7 @@ impl Replica {
         let storage = Arc::new(server::storage::embedded::Embedded::new(store.clone()));
         let server = server::Server::start(api_config, storage, server_stop.clone()).await?;
         let address = api.start_tasks(&server, Some(store.clone()));
+        crate::faults::api::serve(&server, &api.cert_dir);
         Ok(Self { store, server, store_stop, server_stop, address, serving })
     }
 

@@ -1,6 +1,7 @@
 //! `trireme status`: state of members, nodes and leaders, as reported by each member.
 
 mod backups;
+pub(crate) mod masters;
 mod verdict;
 
 use anyhow::{Context, Result, ensure};

@@ -4,6 +4,7 @@
 pub(crate) mod cleanup;
 pub(crate) mod control_socket;
 pub(crate) mod engines;
+mod faults;
 mod hosts;
 mod images;
 pub(crate) mod layout;
@@ -150,8 +151,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         stdx::task::spawn("load-balancer", load_balancer::serve(front, masters, shutdown.clone()));
         control_socket::serve(dir.clone(), processes.clone(), hosts.clone(), shutdown.clone())
             .await?;
+        let faults = faults::Faults::serve(&dir, &processes, &shutdown)?;
         announce(&dir, &steps, api);
         interrupted.await;
+        faults.close().await;
         terminal::note("stopping nodes, then masters");
     }
     shutdown.trigger();

@@ -1,5 +1,7 @@
 //! Services of a machine: systemd units, background processes without systemd, or [static Pods](static_pods).
 
+pub(crate) mod fault;
+
 use anyhow::{Context, Result, bail};
 use nix::{
     sys::signal::{Signal, kill},

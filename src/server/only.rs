@@ -104,6 +104,7 @@ async fn run_api_server(args: &Args, api: &ApiFlags, interrupted: &Shutdown) -> 
     };
     storage.stand_for_election(&stop);
     let server = server::Server::start(config, Arc::new(storage), stop.clone()).await?;
+    crate::faults::api::serve(&server, &api.cert_dir);
     let address = api.start_tasks(&server, None);
     interrupted.triggered().await;
     address.release().await;

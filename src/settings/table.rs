@@ -55,6 +55,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
         help: "number of days whose last backup is kept too",
         check: |text| backups::count(text, 0).map(drop),
     },
+    Setting {
+        name: "drills",
+        default: "false",
+        help: "whether `trireme drill` may kill, freeze and cut off installed machines",
+        check: |text| Ok(text.parse::<bool>().map(drop)?),
+    },
 ];
 
 pub(crate) fn find(name: &str) -> Result<&'static Setting> {
