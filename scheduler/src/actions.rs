@@ -60,11 +60,14 @@ impl Actions {
             Outcome::Gang { info, decision: Decision::Bind { group, members } } => {
                 Box::pin(self.bind_gang(&info, &group, &members)).await
             }
-            Outcome::Gang { info, decision: Decision::Wait { victims, displaced } } => {
+            Outcome::Gang { info, decision: Decision::Wait { victims, displaced, writes } } => {
                 for one in displaced {
                     self.patch_status(&one, json!({"nominatedNodeName": null})).await;
                 }
                 self.evict(&info, &victims, None).await;
+                for write in writes {
+                    (write.run)(self.handle.of(write.plugin)).await;
+                }
             }
             Outcome::Consult { info, consultation } => {
                 let answers = consultation.run().await;

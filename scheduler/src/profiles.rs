@@ -29,10 +29,9 @@ const OTHER_POINTS: [&str; 8] = [
     "podGroupPostFilter",
 ];
 /// Upstream's default plugins that have nothing to do here, at all or at a point. Configurations name them.
-const WITHOUT_EFFECT: [(&str, &str); 5] = [
+const WITHOUT_EFFECT: [(&str, &str); 4] = [
     ("NodeDeclaredFeatures", "filter"),
     ("DefaultPreemption", "preEnqueue"),
-    ("DynamicResources", "preEnqueue"),
     ("GangScheduling", "preEnqueue"),
     ("GangScheduling", "permit"),
 ];

@@ -11,9 +11,9 @@ use crate::{
     cluster::Cluster,
     event::Event,
     extender::Answers,
-    framework::{DisruptionBudget, Listers},
+    framework::{DisruptionBudget, Listers, Write},
     metrics::METRICS,
-    plugins::{data_locality, extenders},
+    plugins::{data_locality, dynamic_resources, extenders},
     pod_info::PodInfo,
     queue::Queue,
 };
@@ -31,11 +31,12 @@ pub enum Decision {
     /// The members are assumed on their nodes.
     Bind { group: Arc<PodGroup>, members: Vec<Member> },
     /// The gang waits: with Pods to evict, and Pods of lower priority that lose their nomination.
-    Wait { victims: Vec<Arc<PodInfo>>, displaced: Vec<Arc<PodInfo>> },
+    Wait { victims: Vec<Arc<PodInfo>>, displaced: Vec<Arc<PodInfo>>, writes: Vec<Write> },
 }
 
 impl Decision {
-    const WAIT: Self = Self::Wait { victims: Vec::new(), displaced: Vec::new() };
+    const WAIT: Self =
+        Self::Wait { victims: Vec::new(), displaced: Vec::new(), writes: Vec::new() };
 
     /// Whether a member waits for volumes or devices before its binding.
     pub(crate) fn is_slow(&self) -> bool {
@@ -212,7 +213,11 @@ impl Cycle<'_> {
         victims.retain(|one| {
             recent.as_ref().is_none_or(|earlier| !earlier.victims.contains(&one.uid))
         });
-        Decision::Wait { victims, displaced }
+        let writes = request
+            .pods
+            .iter()
+            .filter_map(|pod| dynamic_resources::cleanup(&self.cluster.data, pod));
+        Decision::Wait { victims, displaced, writes: writes.collect() }
     }
 
     fn preempt(&mut self, request: &mut Request) -> Option<(Vec<Arc<PodInfo>>, Assignment)> {

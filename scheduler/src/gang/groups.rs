@@ -2,6 +2,7 @@
 
 use crate::{
     framework::PluginData,
+    plugins::dynamic_resources::lacks_claims,
     pod_info::PodInfo,
     timing::{Timing, created},
 };
@@ -136,7 +137,7 @@ impl Group {
         } else if pod.node_name().is_some() {
             self.is_preempted &= old.is_none();
             self.running.insert(uid, new);
-        } else if is_ours && gates.is_none_or(Vec::is_empty) {
+        } else if is_ours && gates.is_none_or(Vec::is_empty) && !lacks_claims(pod) {
             self.pending.insert(uid, new);
         }
         if is_ours {

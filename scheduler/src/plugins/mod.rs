@@ -6,6 +6,7 @@ pub(crate) mod data_locality;
 pub(crate) mod deadline;
 pub(crate) mod default_binder;
 pub(crate) mod default_preemption;
+pub(crate) mod dynamic_resources;
 pub(crate) mod extenders;
 pub(crate) mod gang_scheduling;
 pub(crate) mod image_locality;
@@ -77,6 +78,13 @@ pub(crate) const REGISTRY: &[Row] = &[
     Row::new("VolumeZone", &[Filter], |_| Box::new(volume_zone::VolumeZone)),
     Row::new("PodTopologySpread", &[Filter, Score], pod_topology_spread::build).weight(2),
     Row::new("InterPodAffinity", &[Filter, Score], inter_pod_affinity::build).weight(2),
+    Row::new(
+        dynamic_resources::NAME,
+        &[PreEnqueue, Filter, PostFilter, Score, Reserve],
+        dynamic_resources::build,
+    )
+    .weight(2)
+    .feeds(dynamic_resources::feeds),
     Row::new(gang_scheduling::NAME, &[Filter], |_| Box::new(gang_scheduling::GangScheduling))
         .feeds(gang_scheduling::feeds),
     Row::new(deadline::NAME, &[Filter], |_| Box::new(deadline::Deadline)),

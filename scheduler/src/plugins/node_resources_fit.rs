@@ -3,6 +3,7 @@
 mod shortage;
 mod strategy;
 
+use super::dynamic_resources::{self, provides};
 use crate::{
     event::Event,
     framework::{Args, Finding, Plugin, PreFilter, Reason, Scorer, Snapshot, Verdict},
@@ -52,8 +53,13 @@ pub(crate) fn build(args: &mut Args) -> Box<dyn Plugin> {
     Box::new(NodeResourcesFit { settings: Arc::new(settings), strategy })
 }
 
-/// Compares the requests of a Pod with the free resources of a node.
-fn fit(pod: &PodInfo, node: &NodeInfo, settings: &Settings) -> Verdict {
+fn advertises(node: &NodeInfo, resource: &str) -> bool {
+    node.allocatable.scalars.get(resource).is_some_and(|amount| *amount > 0)
+}
+
+/// Compares the requests of a Pod with the free resources of a node. Claims provide the `claimed` resources that the
+/// node doesn't advertise.
+fn fit(pod: &PodInfo, node: &NodeInfo, settings: &Settings, claimed: &[&String]) -> Verdict {
     let mut reasons: Vec<Reason> = Vec::new();
     let mut exceeds_node = false;
     if i64::try_from(node.pods.len()).unwrap_or(i64::MAX) >= node.allowed_pods {
@@ -72,6 +78,9 @@ fn fit(pod: &PodInfo, node: &NodeInfo, settings: &Settings) -> Verdict {
         "Insufficient ephemeral-storage".into()
     });
     for (name, amount) in wanted.scalars.iter().filter(|(name, _)| !settings.ignores(name)) {
+        if claimed.contains(&name) && !advertises(node, name) {
+            continue;
+        }
         let of =
             |amounts: &crate::resources::Resources| amounts.scalars.get(name).copied().unwrap_or(0);
         compare(*amount, of(used), of(all), &|| format!("Insufficient {name}").into());
@@ -90,13 +99,16 @@ fn fits_empty(pod: &PodInfo, node: &NodeInfo, settings: &Settings) -> bool {
     let mut empty = NodeInfo { node: node.node.clone(), ..NodeInfo::named(&node.name) };
     empty.allocatable = node.allocatable.clone();
     empty.allowed_pods = node.allowed_pods;
-    fit(pod, &empty, settings) == Verdict::Pass
+    // Hints know no DeviceClasses.
+    fit(pod, &empty, settings, &Vec::from_iter(pod.requests.scalars.keys())) == Verdict::Pass
 }
 
 impl Plugin for NodeResourcesFit {
-    fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
+    fn pre_filter<'a>(&self, pod: &'a PodInfo, view: &Snapshot<'a>) -> PreFilter<'a> {
+        let claimed =
+            Vec::from_iter(pod.requests.scalars.keys().filter(|name| provides(view, name)));
         let settings = self.settings.clone();
-        PreFilter::Check(Box::new(move |node: &NodeInfo| fit(pod, node, &settings)))
+        PreFilter::Check(Box::new(move |node: &NodeInfo| fit(pod, node, &settings, &claimed)))
     }
 
     fn pre_score<'a>(
@@ -112,12 +124,15 @@ impl Plugin for NodeResourcesFit {
         match event {
             Event::PodChanged { old, new } => old.requests != new.requests,
             Event::PodRemoved(_) | Event::SelfChanged { .. } => true,
+            Event::DataChanged(plugin) => *plugin == dynamic_resources::NAME,
             _ => event.node().is_some(),
         }
     }
 
-    fn explain_node(&self, pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
-        shortage::explain(pod, node, |name| !self.settings.ignores(name))
+    fn explain_node(&self, pod: &PodInfo, view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        shortage::explain(pod, node, |name| {
+            !self.settings.ignores(name) && (advertises(node, name) || !provides(view, name))
+        })
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {
@@ -131,6 +146,7 @@ impl Plugin for NodeResourcesFit {
                     && fits_empty(pod, new, &self.settings)
             }
             Event::PodRemoved(_) => true,
+            Event::DataChanged(dynamic_resources::NAME) => !pod.requests.scalars.is_empty(),
             Event::PodChanged { old, new } => old.requests != new.requests,
             Event::SelfChanged { old } => old.requests != pod.requests,
             _ => false,

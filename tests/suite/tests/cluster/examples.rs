@@ -28,6 +28,7 @@ const MANIFESTS: &[(&str, &str)] = &[
         "wait crd/backups.example.com --for=condition=Established --timeout=2m",
     ),
     ("custom-resource/backup.yaml", "get backup nightly"),
+    ("devices.yaml", "get pod trainer"),
     ("docker-build/job.yaml", "get job hello"),
 ];
 const DOCKERFILE: &str = "docker-build/Dockerfile";

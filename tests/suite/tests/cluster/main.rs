@@ -32,6 +32,7 @@ mod persistent_volumes;
 mod pods;
 mod recorded_requests;
 mod released;
+mod resource_claims;
 mod runtimes;
 mod services;
 mod simulated;
