@@ -52,6 +52,9 @@ pub(crate) struct Args {
         default_value = "store,apiserver,controllers,scheduler,cloud-controller-manager"
     )]
     components: Vec<String>,
+    /// KubeSchedulerConfiguration of this master, reloaded when it changes [default: the ConfigMap kube-system/trireme-scheduler].
+    #[arg(long, value_name = "FILE")]
+    scheduler_config: Option<std::path::PathBuf>,
     #[command(flatten)]
     pod: only::PodFlags,
     #[command(flatten)]

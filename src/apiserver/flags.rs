@@ -173,6 +173,7 @@ impl ApiFlags {
 
     /// Configuration of the API server.
     pub(crate) fn config(&self, name: &str) -> Result<server::Config> {
+        server::check_config_map(scheduler::CONFIG_MAP, scheduler::check_config_map);
         let file = |name: &str| self.cert_dir.join(name);
         let (cert, key) = self.serving.certificate(&self.cert_dir, self.address())?;
         let tls = ServerTls {

@@ -106,23 +106,19 @@ impl<'a> Elected<'a> {
         }
         self.serve(SCHEDULER, args.ports.scheduler_secure_port, &client)?;
         let election = self.election("kube-scheduler");
-        scheduler::start_informers(&informers);
         let config = scheduler::Config {
             instance: format!("default-scheduler-{}", args.store.name),
             ..scheduler::Config::default()
         };
-        self.tasks.push(stdx::task::spawn("scheduler", async move {
-            election::run(election, client, shutdown, move |term| {
-                let (config, informers) = (config.clone(), informers.clone());
-                async move {
-                    let ran = scheduler::run(config, term.client, informers, term.shutdown).await;
-                    if let Err(error) = ran {
-                        tracing::error!(error = stdx::chain(&error), "scheduler stopped");
-                    }
-                }
-            })
-            .await;
-        }));
+        let data_dir = args.store.data_dir.as_deref().unwrap_or(DATA_DIR.as_ref());
+        let copy = Some(data_dir.join("scheduler-config.last-valid"));
+        let source = match &args.scheduler_config {
+            Some(path) => scheduler::Source::file(path.clone(), copy, &shutdown),
+            None => scheduler::Source::cluster(&informers, &config.instance, &shutdown),
+        };
+        let running =
+            crate::scheduler::elect(config, source, Some(election), client, informers, shutdown);
+        self.tasks.push(stdx::task::spawn("scheduler", Box::pin(running)));
         Ok(())
     }
 

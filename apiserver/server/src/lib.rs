@@ -69,6 +69,7 @@ pub use admission::{
 use api::fields;
 pub use config::Config;
 pub use error::Error;
+pub use kinds::core::config_map::check_config_map;
 pub use server::Server;
 
 #[cfg(test)]
