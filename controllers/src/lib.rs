@@ -39,6 +39,7 @@ mod node;
 mod policy;
 mod rbac;
 mod resource;
+mod scheduling;
 mod storage;
 
 #[cfg(test)]

@@ -57,6 +57,7 @@ pub const CONTROLLERS: &[&Controller] = &[
     &core::persistentvolumeclaim_protection::DEF,
     &core::persistentvolume_protection::DEF,
     &storage::volumeattributesclass_protection::DEF,
+    &crate::scheduling::podgroup_protection::DEF,
     &core::resourcequota::DEF,
     &node::ipam::DEF,
     &node::lifecycle::DEF,

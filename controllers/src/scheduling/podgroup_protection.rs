@@ -24,7 +24,7 @@ pub(crate) const DEF: Controller = Controller {
 fn watch(watch: &mut Watch<'_>) {
     watch
         .reads::<Pod>()
-        .index(BY_GROUP, |pod| Vec::from_iter(used_group(pod).as_ref().map(index_value)));
+        .index(BY_GROUP, |pod| Vec::from_iter(used_group(pod).map(|key| key.to_string())));
     watch.primary::<PodGroup>();
     watch.changes::<Pod>(|_, old, new| {
         let (old, new) = (old.and_then(used_group), new.and_then(used_group));
@@ -37,15 +37,11 @@ fn used_group(pod: &Pod) -> Option<Key> {
     (!pods::is_finished(pod)).then(|| Key::new(pods::namespace(pod), name))
 }
 
-fn index_value(key: &Key) -> String {
-    format!("{}/{}", key.namespace, key.name)
-}
-
 async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     if let Some(group) = ctx.cache::<PodGroup>().get(&key.namespace, &key.name)
         && group.metadata.deletion_timestamp.is_some()
         && group.metadata.finalizers.iter().flatten().any(|one| one == FINALIZER)
-        && ctx.cache::<Pod>().by_index(BY_GROUP, &index_value(&key)).is_empty()
+        && ctx.cache::<Pod>().by_index(BY_GROUP, &key.to_string()).is_empty()
     {
         let mut group = (*group).clone();
         group.metadata.finalizers.get_or_insert_default().retain(|one| one != FINALIZER);

@@ -1,6 +1,7 @@
 //! Explains why Pods don't run. It reads the cluster with the caller's credentials, runs the
 //! scheduler's own plugins on it, and stores nothing.
 
+mod jobs;
 pub(crate) mod placement;
 mod report;
 mod template;
@@ -85,6 +86,7 @@ impl Explainer {
         let handle = this.sources.handle(this.client.clone(), &this.shared);
         this.sources.subscribe(&this.shared, &handle, &this.shutdown);
         this.sources.feeds.poll_once(&handle).await;
+        jobs::plan_hold(&mut this.shared.state.lock(), this.sources.listers());
         Ok(this)
     }
 
@@ -208,8 +210,8 @@ impl Explainer {
         let (name, verdict) = (pod.scheduler_name(), last_verdict(&pod.pod));
         let has_profile = self.shared.state.lock().cluster.profiles.find(&pod).is_some();
         let is_served = has_profile || verdict.is_some() || self.has_leader(name).await;
-        let cluster = &self.shared.state.lock().cluster;
-        let obstacles = Vec::from_iter((!is_served).then(|| {
+        let cluster = &mut self.shared.state.lock().cluster;
+        let mut obstacles = Vec::from_iter((!is_served).then(|| {
             let known = Vec::from_iter(cluster.profiles.all.iter().map(|one| one.name.as_str()));
             let patch = json!({"op": "add", "path": "/spec/schedulerName", "value": known[0]});
             let fix = Fix::pod(format!("set schedulerName to {}", known[0]), vec![patch]);
@@ -219,7 +221,9 @@ impl Explainer {
             );
             Finding { source: "SchedulerName", message, fix: Some(fix) }
         }));
+        obstacles.extend(jobs::obstacle(cluster, self.sources.listers(), &pod));
         let mut explanation = placement::explain(cluster, self.sources.listers(), &pod, obstacles);
+        jobs::add_notes(cluster, &pod, &mut explanation);
         let notes = &mut explanation.notes;
         if is_served && !has_profile {
             notes.push(format!("The scheduler {name:?} may have other rules than these."));

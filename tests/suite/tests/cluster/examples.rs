@@ -29,6 +29,11 @@ const MANIFESTS: &[(&str, &str)] = &[
     ),
     ("custom-resource/backup.yaml", "get backup nightly"),
     ("devices.yaml", "get pod trainer"),
+    (
+        "scheduling/gang.yaml",
+        "wait podgroup/training --for=condition=PodGroupInitiallyScheduled --timeout=2m",
+    ),
+    ("scheduling/deadline.yaml", "get job report"),
     ("docker-build/job.yaml", "get job hello"),
 ];
 const DOCKERFILE: &str = "docker-build/Dockerfile";

@@ -18,6 +18,7 @@ mod dns;
 mod examples;
 mod extending;
 mod failover;
+mod gangs;
 mod image_pull;
 mod images;
 mod installation;

@@ -12,6 +12,7 @@ impl Strategy for PodGroup {
     fn rules(&self) -> Rules {
         Rules {
             unconditional_update: false,
+            has_status_tables: false,
             status_reset_fields: ResetFields::AllButStatus,
             disabled_fields: &[
                 "/spec/parentCompositePodGroupName",
