@@ -11,7 +11,7 @@ use stdx::telemetry::Format;
 use crate::process_setup::ProcessFlags;
 use crate::{
     apiserver, certs, cloud_controller_manager, completion, config_file, controllers, dev, dns,
-    doctor, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
+    doctor, drill, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
     snapshot, status, store, terminal, token, version, why,
 };
 
@@ -121,6 +121,7 @@ pub(crate) enum Command {
     Env(env::Args),
     Kubeconfig(kubeconfig::Args),
     Doctor(doctor::Args),
+    Drill(Box<drill::Args>),
     Why(why::Args),
     Host(host::Args),
     Image(image::Args),
@@ -142,6 +143,8 @@ pub(crate) enum Command {
     Man(completion::ManArgs),
     #[command(hide = true)]
     Engine(dev::engines::Args),
+    #[command(hide = true)]
+    DrillProbe(drill::ProbeArgs),
     #[command(hide = true)]
     Fault(crate::faults::executor::Args),
 }
@@ -182,6 +185,8 @@ impl Command {
             Self::Env(args) => env::run(&args).await,
             Self::Kubeconfig(args) => kubeconfig::run(args).await,
             Self::Doctor(args) => Box::pin(doctor::run(args)).await,
+            Self::Drill(args) => Box::pin(drill::run(*args)).await,
+            Self::DrillProbe(args) => drill::probe(args).await,
             Self::Why(args) => Box::pin(why::run(args)).await,
             Self::Host(args) => host::run(args).await,
             Self::Image(args) => image::run(args).await,

@@ -16,6 +16,7 @@ mod controllers;
 mod dev;
 mod dns;
 mod doctor;
+mod drill;
 mod elected_flags;
 mod env;
 mod faults;
