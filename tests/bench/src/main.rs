@@ -4,6 +4,7 @@
 
 #![allow(clippy::print_stdout, reason = "printing figures is its job")]
 
+mod address;
 mod api;
 mod busy;
 mod failover;
@@ -24,9 +25,10 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 16] = [
+const BENCHES: [(&str, &str); 17] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
+    ("address", "kubectl and etcdctl at the virtual address after a power loss"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
     (
         "node-loss",
@@ -74,6 +76,7 @@ async fn main() -> Result<()> {
         match name {
             "startup" => startup::run().await?,
             "failover" => failover::run().await?,
+            "address" => address::run().await?,
             "busy" => busy::run().await?,
             "api" => api::run().await?,
             "lists" => api::run_lists().await?,

@@ -4,6 +4,7 @@
 //! hosts or changes what other tests see, it starts a [`harness::Cluster::isolated`]; any other server needs a
 //! [`harness::Slot`]. Long scenarios, and tests that download something, are in modules named `slow`.
 
+mod api_address;
 mod autoscaling;
 mod backups;
 mod certificates;
