@@ -16,6 +16,7 @@ mod costly_requests;
 mod csi;
 mod dev;
 mod dns;
+mod drills;
 mod examples;
 mod extending;
 mod failover;
