@@ -141,6 +141,8 @@ pub(crate) struct Line {
     pub(crate) hold: Option<Hold>,
     /// The first job has left, and the next one has to be called.
     pub(crate) has_moved: bool,
+    /// Pods for which a plan has just failed, each with the time until which Pods like it get none.
+    pub(crate) hopeless: Vec<(Arc<PodInfo>, Instant)>,
     /// Jobs that started too late before they got a warning.
     pub(crate) started_late: Vec<Arc<PodInfo>>,
 }

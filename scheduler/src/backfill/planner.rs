@@ -4,7 +4,10 @@ use super::line::{End, Hold, Line, NAME, rank};
 use crate::{
     cluster::Cluster,
     event::Event,
-    gang::{groups::Groups, placement::Request},
+    gang::{
+        groups::Groups,
+        placement::{Request, are_alike},
+    },
     pod_info::PodInfo,
     queue::Queue,
     resources::Resources,
@@ -115,9 +118,16 @@ pub(crate) fn reserve(
         Some(hold) if rank(&hold.job, time) <= rank(info, time) => return String::new(),
         _ => {}
     }
+    // A plan that fails visits every running Pod, and a Job may have thousands of waiting ones.
+    line.hopeless.retain(|(_, until)| now < *until);
+    if !info.is_stand_in() && line.hopeless.iter().any(|(other, _)| are_alike(info, other)) {
+        line.stand_aside(&info.uid, now + ASIDE_TIME);
+        return String::new();
+    }
     let hold = plan(cluster, info, request, now);
     let line = cluster.data.get_mut::<Line>();
     let Some(hold) = hold else {
+        line.hopeless.extend((!info.is_stand_in()).then(|| (info.clone(), now + ASIDE_TIME)));
         line.stand_aside(&info.uid, now + ASIDE_TIME);
         return String::new();
     };

@@ -214,7 +214,7 @@ fn take_back(cluster: &mut Cluster, placed: Vec<Member>) -> Assignment {
 }
 
 /// Whether one Pod can be expected not to fit if the other doesn't.
-fn are_alike(one: &PodInfo, other: &PodInfo) -> bool {
+pub(crate) fn are_alike(one: &PodInfo, other: &PodInfo) -> bool {
     let [a, b] = [one, other].map(|pod| {
         let spec = pod.pod.spec.as_ref();
         let rules = spec.map(|spec| {
