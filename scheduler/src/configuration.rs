@@ -251,3 +251,6 @@ impl LeaderElection {
         Some(config)
     }
 }
+
+#[cfg(test)]
+mod tests;

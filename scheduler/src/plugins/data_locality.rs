@@ -225,3 +225,6 @@ impl Plugin for DataLocality {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,7 +2,7 @@
 
 use crate::{
     event::Event,
-    extender::{Advice, Extender},
+    extender::{Advice, Answers, Extender},
     framework::{
         Failure, Handle, Plugin, PreFilter, Profile, Remedy, Scorer, Snapshot, Stage, Verdict,
     },
@@ -19,13 +19,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct Extenders {
-    binder: Option<Arc<Extender>>,
+    all: Vec<Arc<Extender>>,
 }
 
 /// Enables the plugin, which has the index `at`.
 pub(crate) fn enable(profile: &mut Profile, at: usize, extenders: &[Arc<Extender>]) {
-    let binder = extenders.iter().find(|one| !one.settings.bind_verb.is_empty()).cloned();
-    profile.plugins[at].plugin = Box::new(Extenders { binder });
+    profile.plugins[at].plugin = Box::new(Extenders { all: extenders.to_vec() });
     profile.plugins[at].weight = 1;
     profile.stages[Stage::Filter as usize].push(at);
     for stage in [Stage::PostFilter, Stage::Score, Stage::Bind] {
@@ -35,7 +34,13 @@ pub(crate) fn enable(profile: &mut Profile, at: usize, extenders: &[Arc<Extender
 
 impl Plugin for Extenders {
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
-        let Some(advice) = Advice::about(pod, snapshot.data) else { return PreFilter::Skip };
+        let Some(advice) = Advice::about(pod, snapshot.data) else {
+            // A Pod may join a gang while the extenders answer about the other members.
+            let is_late = snapshot.data.get::<Answers>().is_some_and(|all| !all.0.is_empty())
+                && self.all.iter().any(|one| one.is_interested_in(pod));
+            let verdict = Verdict::unresolvable("extenders were not asked about the pod yet");
+            return if is_late { PreFilter::Reject(verdict) } else { PreFilter::Skip };
+        };
         let rejection = |reason: &String| Verdict::Unresolvable(vec![reason.clone().into()]);
         if let Some(error) = &advice.error {
             return PreFilter::Reject(rejection(error));
@@ -73,7 +78,8 @@ impl Plugin for Extenders {
         pod: &'a PodInfo,
         node: &'a str,
     ) -> Option<BoxFuture<'a, Result<(), client::Error>>> {
-        let binder = self.binder.clone().filter(|one| one.is_interested_in(pod))?;
+        let binder = self.all.iter().find(|one| !one.settings.bind_verb.is_empty()).cloned();
+        let binder = binder.filter(|one| one.is_interested_in(pod))?;
         let body = json!({
             "PodName": pod.name, "PodNamespace": pod.namespace, "PodUID": pod.uid, "Node": node,
         });

@@ -273,3 +273,6 @@ fn waiting_containers(pod: &Pod) -> Vec<String> {
         Some(format!("Container {} waits: {}", one.name, parts.join(": ")))
     }))
 }
+
+#[cfg(test)]
+mod tests;

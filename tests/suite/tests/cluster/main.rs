@@ -37,6 +37,7 @@ mod recorded_requests;
 mod released;
 mod resource_claims;
 mod runtimes;
+mod scheduler;
 mod services;
 mod simulated;
 mod single_instance;
