@@ -1,6 +1,7 @@
 //! Explains why Pods don't run. It reads the cluster with the caller's credentials, runs the
 //! scheduler's own plugins on it, and stores nothing.
 
+mod claims;
 mod jobs;
 pub(crate) mod placement;
 mod report;
@@ -165,9 +166,15 @@ impl Explainer {
         let (pod, wanted) = (Arc::new(pod), template::wanted_pods(object).min(MAX_REPLICAS));
         let explanation = self.pod(pod.clone()).await;
         if wanted > 1 && explanation.status == Status::Fits {
+            let templates = claims::Templates::read(&self.client, &pod).await;
             let cluster = &mut self.shared.state.lock().cluster;
-            let room =
-                placement::capacity(cluster, self.sources.listers(), &PodInfo::new(pod), wanted);
+            let room = placement::capacity(
+                cluster,
+                self.sources.listers(),
+                &PodInfo::new(pod),
+                &templates,
+                wanted,
+            );
             report.notes.push(format!("The nodes have room for {room} of {wanted} Pods."));
         }
         report.pods.push(explanation);
@@ -207,6 +214,8 @@ impl Explainer {
                 ..Explanation::default()
             };
         }
+        let templates = claims::Templates::read(&self.client, &pod.pod).await;
+        let pod = templates.apply(&mut self.shared.state.lock().cluster, pod, 0);
         let (name, verdict) = (pod.scheduler_name(), last_verdict(&pod.pod));
         let has_profile = self.shared.state.lock().cluster.profiles.find(&pod).is_some();
         let is_served = has_profile || verdict.is_some() || self.has_leader(name).await;
@@ -221,6 +230,7 @@ impl Explainer {
             );
             Finding { source: "SchedulerName", message, fix: Some(fix) }
         }));
+        obstacles.extend(templates.obstacles);
         obstacles.extend(jobs::obstacle(cluster, self.sources.listers(), &pod));
         let mut explanation = placement::explain(cluster, self.sources.listers(), &pod, obstacles);
         jobs::add_notes(cluster, &pod, &mut explanation);

@@ -208,11 +208,13 @@ pub(super) fn capacity(
     cluster: &mut Cluster,
     listers: Listers,
     pod: &PodInfo,
+    templates: &super::claims::Templates,
     wanted: usize,
 ) -> usize {
     let mut start = 0;
     let placed = Vec::from_iter((0..wanted).map_while(|at| {
-        let copy = Arc::new(PodInfo { uid: format!("{}-{at}", pod.uid), ..pod.clone() });
+        let copy = PodInfo { uid: format!("{}-{at}", pod.uid), ..pod.clone() };
+        let copy = Arc::new(templates.apply(cluster, copy, at));
         let snapshot = cluster.snapshot(&copy, listers);
         let node =
             select_node(&copy, &snapshot, cluster.cache.nominations(), None, &mut start).ok()?;

@@ -94,6 +94,9 @@ fn affinity_and_spreading_are_explained_with_counts() {
 fn counting_replicas_leaves_the_cluster_unchanged() {
     let (mut state, pod) = (cluster(json!({})), info(asking("p", "400m", json!({}))));
     for _ in 0..2 {
-        assert_eq!(capacity(&mut state.cluster, fixed(&Fixed(None)), &pod, 5), 3);
+        assert_eq!(
+            capacity(&mut state.cluster, fixed(&Fixed(None)), &pod, &Default::default(), 5),
+            3
+        );
     }
 }

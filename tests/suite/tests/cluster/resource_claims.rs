@@ -92,6 +92,15 @@ async fn devices_are_allocated_within_the_quota_and_a_taint_evicts_their_pod() -
         ns.post(CLAIMS, json!({"metadata": {"name": "large"}, "spec": claim_spec(&ns, 3)})).await;
     assert!(format!("{refused:?}").contains("exceeded quota"), "{refused:?}");
 
+    ns.pod("surplus", with_device("sleep 3600")).await?;
+    let why = cluster.trireme(&["why", "surplus", "--namespace", &ns.name]).await;
+    let why = why.unwrap_or_else(|error| format!("{error:#}"));
+    assert!(
+        why.contains("exceeded quota") && why.contains("the node has 0 free, 2 in use"),
+        "{why}"
+    );
+    ns.delete("v1/pods", "surplus").await?;
+
     let taint = json!({"key": "example.com/broken", "effect": "NoExecute"});
     create(
         &ns,
@@ -195,7 +204,8 @@ mod slow {
         ns.kubectl
             .stdout(&["apply", "-f", &repository_file("examples/devices.yaml").to_string_lossy()])
             .await?;
-        ns.pod("kept", with_device("until [ -e /tmp/stop ]; do sleep 1; done")).await?;
+        let kept = with_device("until [ -e /tmp/stop ]; do sleep 1; done");
+        ns.pod("kept", with(kept, json!({"terminationGracePeriodSeconds": 1}))).await?;
         for pod in ["trainer", "kept"] {
             ns.until_ready(pod).await;
             assert_eq!(ns.exec(pod, "echo $user_mode").await?.trim(), "fast");
