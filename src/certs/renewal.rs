@@ -72,9 +72,10 @@ pub(crate) fn renew(cert_dir: &Path, selection: Selection) -> Result<()> {
     Ok(())
 }
 
-/// Keeps two writers from mixing a certificate and a key; `None` if the directory is missing or has no locks.
+/// Keeps two renewals from undoing each other; `None` without the authority's key or without locks. The directory
+/// itself is locked by each write of a pair.
 fn lock(cert_dir: &Path) -> Option<File> {
-    File::open(cert_dir).ok().filter(|dir| dir.lock().is_ok())
+    File::open(cert_dir.join("ca.key")).ok().filter(|key| key.lock().is_ok())
 }
 
 /// Adds and removes names and addresses in the serving certificates of API server and store, unless the administrator
