@@ -5,7 +5,7 @@
 //!
 //! | file | meaning |
 //! |---|---|
-//! | `NAME.start` | id of the Pod that may run the component; another Pod only waits for its end |
+//! | `NAME.start` | id of the Pod that may run the component; the process of another Pod exits |
 //! | `NAME.lock` | locked by the component's process, whose id the kernel tells in any PID namespace |
 //! | `stopped` | the master's components must not start |
 //!
@@ -37,6 +37,7 @@ pub(crate) const PROXY_TABLE: &str = "trireme-services";
 /// Time for a component to exit before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const STOPPED_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Bytes at the end of a log in which an error is looked for.
 const LOG_TAIL_BYTES: u64 = 8192;
 
@@ -78,23 +79,29 @@ impl Component {
             .then(|| Pid::from_raw(lock.l_pid))
     }
 
-    /// Makes this process the component until the result is dropped. Never returns in a Pod that must not run it.
-    pub(crate) async fn occupy(self) -> Result<Option<File>> {
-        let Ok(id) = std::env::var(START_VARIABLE) else { return Ok(None) };
+    /// Waits until this process may be the component for the rest of its life; false if its Pod has been replaced.
+    ///
+    /// It must then exit by itself: the agent's SIGTERM is lost on a process 1 that had no handler yet.
+    pub(crate) async fn occupy(self) -> Result<bool> {
+        let Ok(id) = std::env::var(START_VARIABLE) else { return Ok(true) };
+        let is_current =
+            || std::fs::read_to_string(self.file("start")).is_ok_and(|current| current == id);
+        let may_run = || (self == Self::Proxy || !is_stopped()) && is_current();
+        if !may_run() {
+            tracing::info!("{} is stopped; `trireme service start` replaces this pod", self.name());
+        }
         let path = self.file("lock");
-        let lock = File::create(&path).with_context(|| format!("creating {}", path.display()))?;
-        while fcntl(&lock, FcntlArg::F_SETLK(&whole_file())).is_err() {
-            tokio::time::sleep(POLL_INTERVAL).await;
+        while is_current() {
+            let lock =
+                File::create(&path).with_context(|| format!("creating {}", path.display()))?;
+            if may_run() && fcntl(&lock, FcntlArg::F_SETLK(&whole_file())).is_ok() && may_run() {
+                std::mem::forget(lock);
+                return Ok(true);
+            }
+            drop(lock);
+            tokio::time::sleep(STOPPED_POLL_INTERVAL).await;
         }
-        let is_held = self != Self::Proxy && is_stopped();
-        if !is_held
-            && std::fs::read_to_string(self.file("start")).is_ok_and(|current| current == id)
-        {
-            return Ok(Some(lock));
-        }
-        drop(lock);
-        tracing::info!("{} is stopped; `trireme service start` replaces this pod", self.name());
-        std::future::pending().await
+        Ok(false)
     }
 
     fn manifest_path(self) -> Result<PathBuf> {
@@ -200,11 +207,12 @@ pub(crate) fn hold() -> Result<()> {
 /// Gives the components of the master that don't run new Pods.
 pub(super) fn start() -> Result<()> {
     let _lock = lock_dir()?;
+    replace_missing()?;
     if is_stopped() {
         std::fs::remove_file(Path::new(DIR).join(STOPPED))
             .with_context(|| format!("removing {DIR}/{STOPPED}"))?;
     }
-    replace_missing()
+    Ok(())
 }
 
 fn replace_missing() -> Result<()> {

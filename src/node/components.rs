@@ -45,8 +45,7 @@ pub(super) async fn run_proxy(config: proxy::Config, kubeconfig: &Path) -> Resul
     };
     let shutdown = Shutdown::new();
     let running = async {
-        let _lock = shutdown.guard(Component::Proxy.occupy()).await.transpose()?;
-        if shutdown.is_triggered() {
+        if !shutdown.guard(Component::Proxy.occupy()).await.unwrap_or(Ok(false))? {
             return Ok(());
         }
         let informers = Informers::new(Client::from_kubeconfig(kubeconfig)?, shutdown.clone());

@@ -48,9 +48,10 @@ impl<'a> Elected<'a> {
         if self.informers.client().is_local() {
             return config;
         }
-        // Without a session, a standby waits for the Lease to expire. Fenced writes make a short one safe.
-        let [lease_duration, renew_deadline, retry_period] = [5, 4, 1].map(Duration::from_secs);
-        election::Config { lease_duration, renew_deadline, retry_period, ..config }
+        // Without a session, a standby waits for the Lease to expire. Writes are fenced, so it may be shorter than the
+        // renew deadline: a slow holder goes on until it is replaced.
+        let [lease_duration, retry_period] = [5, 1].map(Duration::from_secs);
+        election::Config { lease_duration, retry_period, ..config }
     }
 
     fn serve(&self, served: Served, port: u16, client: &Client) -> Result<()> {
@@ -88,7 +89,8 @@ impl<'a> Elected<'a> {
         let Some(config) = config.filter(|_| self.args.wants("cloud-controller-manager")) else {
             return;
         };
-        let election = self.election(&config.lease);
+        // No short Lease: calls of a cloud are not fenced.
+        let election = election::Config::new(&config.lease, &self.args.store.name);
         let running = cloud_controller_manager::elect(
             config,
             election,

@@ -20,7 +20,7 @@ use crate::machine::ports::url;
 use crate::machine::static_pods::Component;
 use crate::store::serve_store;
 
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Operations of a transaction that the store allows at least: a gang is bound in one.
 const MIN_TXN_OPS: usize = 1024;
 
@@ -47,9 +47,9 @@ pub(super) async fn run(args: &Args, component: Component) -> Result<()> {
         signal.await;
         trigger.trigger();
     });
-    let Some(lock) = interrupted.guard(component.occupy()).await else { return Ok(()) };
-    // Held until the process ends, when its files and ports are free too.
-    std::mem::forget(lock?);
+    if !interrupted.guard(component.occupy()).await.unwrap_or(Ok(false))? {
+        return Ok(());
+    }
     let api = args.api.clone().with_address(args.store.other_member()?);
     match component {
         Component::Store => Box::pin(run_store(args, &interrupted)).await,
@@ -135,6 +135,9 @@ async fn run_elected(
 ) -> Result<()> {
     let config = api.config(&args.store.name)?;
     let client = client(api, &config, component)?;
+    if interrupted.guard(until_ready(&client)).await.is_none() {
+        return Ok(());
+    }
     let mut elected = Elected::new(args, &config, client.clone());
     if component == Component::Scheduler {
         elected.start_scheduler(client)?;
@@ -145,6 +148,18 @@ async fn run_elected(
     interrupted.triggered().await;
     elected.stop().await;
     Ok(())
+}
+
+/// Waits for the API server, so that its absence is one line in the log instead of one for each informer.
+async fn until_ready(client: &Client) {
+    let mut failures = FailureLog::new("readiness check of this master's API server");
+    while let Err(error) = client.text("/readyz").await {
+        failures.failed(
+            stdx::chain(&error).lines().find(|line| !line.starts_with("[+]")).unwrap_or_default(),
+        );
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+    failures.succeeded();
 }
 
 /// Client of this master's API server, which renews the certificate with all others in its directory.

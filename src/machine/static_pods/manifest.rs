@@ -32,15 +32,15 @@ pub(super) fn text(component: Component, flags: &Value, start_id: &str) -> Resul
         ),
         None => ("--only-proxy".to_owned(), json!({"k8s-app": name})),
     };
-    // Requests of CPU are kubeadm's.
+    // Requests are shares on a busy machine, where all wait for the store. Together they fit on one CPU.
     let (requests, security) = match component {
-        Component::Store => (json!({"cpu": "100m", "memory": "100Mi"}), json!({})),
+        Component::Store => (json!({"cpu": "250m", "memory": "100Mi"}), json!({})),
         // It announces the virtual address.
         Component::Apiserver => (
             json!({"cpu": "250m", "memory": "100Mi"}),
             json!({"capabilities": {"add": ["NET_ADMIN", "NET_RAW", "SYS_NICE"]}}),
         ),
-        Component::Controllers => (json!({"cpu": "200m"}), json!({})),
+        Component::Controllers => (json!({"cpu": "100m"}), json!({})),
         Component::Scheduler => (json!({"cpu": "100m"}), json!({})),
         Component::Proxy => (json!({"cpu": "10m"}), json!({"privileged": true})),
     };
