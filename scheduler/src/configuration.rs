@@ -19,12 +19,12 @@ const MAX_BYTES: usize = 100 << 10;
 const MAX_PROFILES: usize = 100;
 /// Fields that tune upstream's process, and have no effect here.
 const IGNORED: [&str; 6] = [
-    "enableProfiling",
-    "enableContentionProfiling",
-    "delayCacheUntilActive",
-    "clientConnection.acceptContentTypes",
-    "clientConnection.contentType",
-    "clientConnection.qps",
+    "/enableProfiling",
+    "/enableContentionProfiling",
+    "/delayCacheUntilActive",
+    "/clientConnection/acceptContentTypes",
+    "/clientConnection/contentType",
+    "/clientConnection/qps",
 ];
 
 #[derive(Default, Deserialize)]

@@ -133,7 +133,7 @@ fn a_new_configuration_retries_pods_and_attempts_are_counted_by_profile() {
     let metrics = stdx::metrics::encode();
     for result in ["unschedulable", "scheduled"] {
         let line =
-            format!("_schedule_attempts_total{{profile=\"counted\",result=\"{result}\"}} 1\n");
+            format!("_schedule_attempts_total{{result=\"{result}\",profile=\"counted\"}} 1\n");
         assert!(metrics.contains(&line), "{metrics}");
     }
 }
