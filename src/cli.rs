@@ -87,7 +87,12 @@ impl Cli {
             Command::Store(args) => args.log_filter(),
             _ => None,
         };
-        let default = if self.command.is_service() { "info" } else { "warn" };
+        let default = match &self.command {
+            // It forces a cluster on a temporary copy, also before a refusal.
+            Command::Recover(_) => "consensus::forced_recovery=error,warn",
+            command if command.is_service() => "info",
+            _ => "warn",
+        };
         format!(
             "{NOISY_TARGETS},{}",
             command_filter.as_deref().or(self.log.as_deref()).unwrap_or(default)

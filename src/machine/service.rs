@@ -291,6 +291,25 @@ impl Service {
         }
     }
 
+    /// Stops the service as a crash would. Without a quorum, a server would wait for its open requests to time out.
+    pub(super) async fn kill(self) -> Result<()> {
+        let pids: Vec<Pid> = if self.is_static_pods() {
+            static_pods::hold()?;
+            Component::MASTER.into_iter().filter_map(Component::process).collect()
+        } else if Path::new(SYSTEMD).exists() {
+            self.property("MainPID").parse().into_iter().map(Pid::from_raw).collect()
+        } else {
+            self.process().into_iter().collect()
+        };
+        // 0 stands for no process, and to `kill` for the caller's group.
+        for pid in pids.into_iter().filter(|pid| pid.as_raw() > 0) {
+            if kill(pid, Signal::SIGKILL).is_ok() {
+                stdx::wait::holds(STOP_TIMEOUT, || has_exited(pid)).await;
+            }
+        }
+        self.stop().await
+    }
+
     /// Stops and disables the service.
     pub(super) async fn disable(self) -> Result<()> {
         if self.is_static_pods() {

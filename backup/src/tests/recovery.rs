@@ -85,7 +85,7 @@ fn a_survivor_keeps_its_writes_and_ends_the_majority_that_returns() {
                 .await
                 .unwrap()
                 .unwrap_err();
-            assert!(stdx::chain(&error).contains("removed"), "{error:?}");
+            assert!(stdx::chain(&error).contains("trireme rejoin"), "{error:?}");
         }
         put(&survivor, "after", vec![]).await;
         assert_eq!(count(&survivor, "last").await, 1);

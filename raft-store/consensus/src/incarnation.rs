@@ -163,6 +163,10 @@ impl Incarnations {
         .await;
     }
 
+    pub(crate) fn is_excluded(&self) -> bool {
+        self.record.borrow().exclusion() != Exclusion::None
+    }
+
     /// Waits until this member is excluded.
     pub(crate) async fn excluded(&self) -> Exclusion {
         let mut record = self.record.subscribe();

@@ -267,7 +267,7 @@ impl Recovery {
         let replacement = Replacement::begin(dir).with_context(|| dir.display().to_string())?;
         if Service::Server.is_set_up() {
             self.has_stopped = Service::Server.is_running();
-            Service::Server.stop().await?;
+            Service::Server.kill().await?;
             self.steps.done("server stopped");
         }
         Ok(replacement)

@@ -71,8 +71,9 @@ mod slow {
 
     #[allow(clippy::print_stdout, reason = "it prints figures")]
     async fn recover(machine: &Machine, flags: &str) -> Result<()> {
-        let output =
-            machine.run(&format!("trireme recover --yes {flags} 2>&1 | tee /dev/stderr")).await?;
+        let output = machine
+            .run(&format!("timeout 120 trireme recover --yes {flags} 2>&1 | tee /dev/stderr"))
+            .await?;
         println!("{output}");
         ensure!(output.contains("will be lost") && output.contains("recovered in"), "{output}");
         Ok(())
@@ -209,7 +210,10 @@ mod slow {
         let site = Site::new().await?;
         let m1 = site.machine("m1", 1, 1).await?;
         install(&m1, None).await?;
-        m1.run("mount -t tmpfs -o size=400m disk /var/lib/trireme; trireme init --no-node").await?;
+        m1.run(
+            "mount -t tmpfs -o size=400m,mode=700 disk /var/lib/trireme; trireme init --no-node",
+        )
+        .await?;
         until("the status shows a backup", || async {
             m1.run("trireme status | grep 'last backup of m1: .* ago'").await.is_ok()
         })
