@@ -20,6 +20,7 @@ mod extender;
 mod following;
 mod framework;
 mod gang;
+mod lock;
 mod metrics;
 mod node_info;
 mod plugins;

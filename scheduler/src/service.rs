@@ -4,6 +4,7 @@ use crate::{
     actions::Actions,
     config::Config,
     following::{Current, Source},
+    lock::Lock,
     metrics::METRICS,
     profiles::Profiles,
     sources::Sources,
@@ -11,7 +12,6 @@ use crate::{
 };
 use client::{Client, Informers};
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use std::{
     sync::{Arc, LazyLock},
     time::Duration,
@@ -89,7 +89,7 @@ async fn schedule_until_shutdown(
         return Ok(());
     }
     let shared =
-        Arc::new(Shared { state: Mutex::new(State::new(config.clone())), changed: Notify::new() });
+        Arc::new(Shared { state: Lock::new(State::new(config.clone())), changed: Notify::new() });
     configure(&config, &mut source, &shared);
     let handle = sources.handle(client, &shared);
     sources.subscribe(&shared, &handle, &shutdown);

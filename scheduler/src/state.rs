@@ -14,6 +14,7 @@ use crate::{
         DisruptionBudget, Failure, Listers, Nomination, Remedy, Reserved, Snapshot, Stage, Write,
     },
     gang::{self, cycle::Decision, groups::Groups, placement::Request},
+    lock::Lock,
     metrics::METRICS,
     plugins::extenders,
     pod_info::PodInfo,
@@ -23,7 +24,6 @@ use crate::{
 };
 use client::selector::Labels;
 use k8s_openapi::api::core::v1::{Node, Pod};
-use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -338,7 +338,7 @@ mod tests;
 
 /// State shared by the handlers of the informers and the loop.
 pub(crate) struct Shared {
-    pub(crate) state: Mutex<State>,
+    pub(crate) state: Lock<State>,
     /// Notified when the loop may have work.
     pub(crate) changed: Notify,
 }

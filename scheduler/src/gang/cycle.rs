@@ -19,8 +19,11 @@ use crate::{
 };
 use k8s_openapi::api::scheduling::v1beta1::PodGroup;
 use std::{collections::HashSet, mem, sync::Arc, time::Duration};
+use stdx::task::in_place;
 use tokio::time::Instant;
 
+/// Size above which a gang is placed beside the runtime's threads.
+const LARGE_GANG: usize = 32;
 /// Longest wait of a gang: queueing hints know only one of its members.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which victims that still run are evicted again.
@@ -145,7 +148,9 @@ impl Cycle<'_> {
             request.hints.extend(node.map(|node| (pod.uid.clone(), node.to_owned())));
             self.cluster.cache.nominate(pod, None);
         }
-        let placed = request.place(self.cluster, MAX_PODS);
+        let is_large = request.pods.len() > LARGE_GANG;
+        let mut place = || request.place(self.cluster, MAX_PODS);
+        let placed = if is_large { in_place(place) } else { place() };
         *start = request.start;
         match placed {
             Ok(members) => {
@@ -153,7 +158,7 @@ impl Cycle<'_> {
                 self.cluster.data.get_mut::<Groups>().touch(key).failure = None;
                 Decision::Bind { group, members }
             }
-            Err(shortfall) => self.wait(&mut request, &shortfall),
+            Err(shortfall) => in_place(|| self.wait(&mut request, &shortfall)),
         }
     }
 

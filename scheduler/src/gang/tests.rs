@@ -9,7 +9,6 @@ use crate::{
     state::Outcome,
     testing::{Fixed, fixed},
 };
-use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -225,46 +224,54 @@ fn the_status_of_a_group_names_the_cause() {
     }
 }
 
-#[test]
-fn random_gangs_all_start_whole_and_overcommit_no_node() {
-    for seed in 0..10 {
-        let (mut random, mut cluster) = (StdRng::seed_from_u64(seed), Simulation::new(&[4, 4, 6]));
-        let (mut sizes, mut running) = (std::collections::HashMap::new(), Vec::<String>::new());
-        for step in 0..400 {
-            if step < 60 && random.random() {
-                let (name, size) = (format!("g{step}"), random.random_range(1..7));
-                let mut patch = priority(random.random_range(0..3));
-                patch["spec"]["disruptionMode"] = json!({(["all", "single"][step % 2]): {}});
-                // A value of 0h is ignored.
-                for key in ["deadline", "expected-duration"] {
-                    patch["metadata"]["annotations"][format!("scheduling.trireme.dev/{key}")] =
-                        format!("{}h", random.random_range(0..4)).into();
+mod slow {
+    use super::*;
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+    #[test]
+    fn random_gangs_all_start_whole_and_overcommit_no_node() {
+        for seed in 0..10 {
+            let (mut random, mut cluster) =
+                (StdRng::seed_from_u64(seed), Simulation::new(&[4, 4, 6]));
+            let (mut sizes, mut running) = (std::collections::HashMap::new(), Vec::<String>::new());
+            for step in 0..400 {
+                if step < 60 && random.random() {
+                    let (name, size) = (format!("g{step}"), random.random_range(1..7));
+                    let mut patch = priority(random.random_range(0..3));
+                    patch["spec"]["disruptionMode"] = json!({(["all", "single"][step % 2]): {}});
+                    // A value of 0h is ignored.
+                    for key in ["deadline", "expected-duration"] {
+                        patch["metadata"]["annotations"][format!("scheduling.trireme.dev/{key}")] =
+                            format!("{}h", random.random_range(0..4)).into();
+                    }
+                    gang(&mut cluster, &name, size, random.random_range(1..3), &patch);
+                    sizes.insert(name, size);
+                } else if !running.is_empty() {
+                    cluster.remove(&running.swap_remove(random.random_range(0..running.len())));
                 }
-                gang(&mut cluster, &name, size, random.random_range(1..3), &patch);
-                sizes.insert(name, size);
-            } else if !running.is_empty() {
-                cluster.remove(&running.swap_remove(random.random_range(0..running.len())));
+                for bound in
+                    cluster.run().split_whitespace().filter(|write| !write.starts_with('!'))
+                {
+                    let size = sizes.remove(bound.split_once('-').unwrap().0);
+                    assert_eq!(Some(bound.split('+').count()), size, "seed {seed}");
+                    running.extend(bound.split('+').map(str::to_owned));
+                }
+                let nodes = cluster.state.cluster.cache.nodes();
+                assert!(
+                    nodes.iter().all(|node| node.requested.milli_cpu <= node.allocatable.milli_cpu),
+                    "seed {seed}"
+                );
+                assert_eq!(
+                    nodes.iter().map(|node| node.pods.len()).sum::<usize>(),
+                    running.len(),
+                    "seed {seed}"
+                );
+                assert!(
+                    sizes.is_empty() || !running.is_empty(),
+                    "seed {seed}: idle while {sizes:?} wait"
+                );
             }
-            for bound in cluster.run().split_whitespace().filter(|write| !write.starts_with('!')) {
-                let size = sizes.remove(bound.split_once('-').unwrap().0);
-                assert_eq!(Some(bound.split('+').count()), size, "seed {seed}");
-                running.extend(bound.split('+').map(str::to_owned));
-            }
-            let nodes = cluster.state.cluster.cache.nodes();
-            assert!(
-                nodes.iter().all(|node| node.requested.milli_cpu <= node.allocatable.milli_cpu),
-                "seed {seed}"
-            );
-            assert_eq!(
-                nodes.iter().map(|node| node.pods.len()).sum::<usize>(),
-                running.len(),
-                "seed {seed}"
-            );
-            assert!(
-                sizes.is_empty() || !running.is_empty(),
-                "seed {seed}: idle while {sizes:?} wait"
-            );
+            assert!(sizes.is_empty(), "seed {seed}: {sizes:?} never started");
         }
-        assert!(sizes.is_empty(), "seed {seed}: {sizes:?} never started");
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     configuration::{Configuration, lease_name},
     following::read_config_map,
     framework::{Finding, Fix},
+    lock::Lock,
     pod_info::PodInfo,
     sources::Sources,
     state::{Shared, State},
@@ -25,7 +26,6 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
     core::v1::{Pod, PodCondition},
 };
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use stdx::Shutdown;
@@ -77,7 +77,7 @@ impl Explainer {
         }
         let shutdown = Shutdown::new();
         let sources = Sources::new(&Informers::new(client.clone(), shutdown.clone()));
-        let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
+        let shared = Arc::new(Shared { state: Lock::new(state), changed: Notify::new() });
         let this = Self { client, sources, shared, shutdown, notes };
         let late =
             "cluster not read in time; this needs the read permissions of system:kube-scheduler";
