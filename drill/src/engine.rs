@@ -1,11 +1,11 @@
 //! Runs a drill. Each step checks that it is safe, injects its fault, waits for the recovery, and runs all checks. The
 //! first failure ends the drill, so that a damaged cluster gets no further fault.
 
-use crate::error::{Error, Result, retry};
+use crate::error::{Error, Result};
 use crate::options::{Api, Options};
 use crate::plan::{self, Planned};
 use crate::report::{Probe, Report, Status, StepReport, Times, text::time};
-use crate::target::{Fault, FaultKind, Role, Target, Topology};
+use crate::target::{Fault, FaultKind, Role, Target, TargetError, Topology};
 use crate::timeline::millis;
 use crate::{impact::Workloads, masters::Masters, namespace, observer::Observer};
 use futures::future::BoxFuture;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time after a recovery that still belongs to the step: a returning member can cause a second election.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
+const TOPOLOGY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Age of its last success at which the progress shows a probe as paused.
 const PAUSED_MS: u64 = 1000;
 
@@ -45,7 +46,7 @@ impl Drill {
     /// Resolves the scenario; changes nothing.
     pub fn plan(&self) -> BoxFuture<'_, Result<Plan>> {
         Box::pin(async {
-            let (options, topology) = (&self.options, self.target.topology().await?);
+            let (options, topology) = (&self.options, self.topology().await?);
             let steps = plan::expand(&options.scenario, &topology, options.seed);
             let mut report =
                 Report::new(&options.cluster, &options.scenario.name, options.seed, &topology);
@@ -54,6 +55,22 @@ impl Drill {
             report.reason = report.refusal().unwrap_or_else(|| "only planned".into());
             Ok(Plan { report, steps, topology })
         })
+    }
+
+    /// Hosts and roles, after a wait for those that are only passing through an election or a start.
+    async fn topology(&self) -> Result<Topology> {
+        let end = Instant::now() + TOPOLOGY_TIMEOUT;
+        loop {
+            let topology = self.target.topology().await;
+            let is_final = match &topology {
+                Ok(found) => found.voters().all(|host| host.is_healthy),
+                Err(error) => matches!(error, TargetError::Refused(_)),
+            };
+            if is_final || Instant::now() > end {
+                return Ok(topology?);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Adds the effect on the user's Pods to planned steps.
@@ -140,7 +157,7 @@ impl Run<'_> {
             ))
         })?;
         for (at, planned) in self.plan.steps.clone().into_iter().enumerate() {
-            let before = retry("reading the roles", || self.drill.target.topology()).await?;
+            let before = self.drill.topology().await?;
             let (fault, mut step) = planned.resolve(&before);
             self.drill.assess(&before, std::slice::from_mut(&mut step)).await?;
             let is_safe = step.status == Status::Planned;
