@@ -16,13 +16,13 @@ const WIPING_DELAY: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-pub(crate) async fn register(ctx: &Ctx, pods: &PodManager, plugin: &Plugin, services: &[String]) {
+pub(crate) fn register(ctx: &Ctx, pods: &PodManager, plugin: Plugin, services: &[String]) {
     let driver = &plugin.name;
     // The name becomes a part of a field selector.
     let result = if driver.is_empty() || driver.contains([',', '=', '!', '\\']) {
         Err(format!("the driver name {driver:?} is invalid"))
     } else {
-        ctx.devices.manager.claims.register(plugin, services, ctx.shutdown.child())
+        ctx.devices.manager.claims.register(&plugin, services, ctx.shutdown.child())
     };
     match &result {
         Ok(()) => tracing::info!(driver, "DRA driver registered"),
@@ -30,9 +30,12 @@ pub(crate) async fn register(ctx: &Ctx, pods: &PodManager, plugin: &Plugin, serv
     }
     // Pods that wait for the driver try again at once.
     pods.active().iter().for_each(|pod| pod.objects_changed());
-    if let Err(error) = plugin.notify(result).await {
-        tracing::warn!(%error, driver, "DRA driver not notified");
-    }
+    // Other plugins must not wait for a slow one.
+    stdx::task::spawn("dra-registration", async move {
+        if let Err(error) = plugin.notify(result).await {
+            tracing::warn!(%error, driver = plugin.name, "DRA driver not notified");
+        }
+    });
 }
 
 /// To be started once all Pods have workers.

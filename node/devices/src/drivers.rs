@@ -27,6 +27,8 @@ struct Instance {
     service: &'static str,
     /// `None` while it accepts no connections.
     reports: Mutex<Option<Reports>>,
+    /// Connection of the open health stream, which calls use too.
+    channel: Mutex<Option<Channel>>,
     stop: Shutdown,
 }
 
@@ -51,7 +53,13 @@ impl Drivers {
             format!("none of services supported by the plugin ({services:?}) are supported by the kubelet ({SERVICES:?})")
         })?;
         self.remove(&plugin);
-        let instance = Arc::new(Instance { plugin, service, reports: Mutex::default(), stop });
+        let instance = Arc::new(Instance {
+            plugin,
+            service,
+            reports: Mutex::default(),
+            channel: Mutex::default(),
+            stop,
+        });
         self.0.lock().push(instance.clone());
         let health = first_of(HEALTH_SERVICES);
         stdx::task::spawn("dra-driver", async move {
@@ -104,6 +112,11 @@ impl Drivers {
     pub(crate) async fn connect(&self, driver: &str) -> Result<Connection, String> {
         let mut why = format!("DRA driver {driver} is not registered");
         for instance in self.instances(driver) {
+            // An instance that shuts down removes its socket first, and may keep the stream.
+            let open = instance.channel.lock().clone();
+            if let Some(channel) = open.filter(|_| instance.plugin.socket.exists()) {
+                return Ok(Connection { channel, service: instance.service });
+            }
             match csi::connect(&instance.plugin.socket).await {
                 Ok(channel) => return Ok(Connection { channel, service: instance.service }),
                 Err(error) => why = format!("DRA driver {driver}: {error}"),
@@ -154,7 +167,9 @@ impl Instance {
             let channel = csi::connect(&self.plugin.socket).await.ok();
             *self.reports.lock() = channel.is_some().then(Reports::new);
             if let Some((channel, service)) = channel.zip(health) {
+                *self.channel.lock() = Some(channel.clone());
                 let ended = self.watch_health(channel, service).await;
+                *self.channel.lock() = None;
                 health.take_if(|_| ended.is_err_and(|status| status.code() == Code::Unimplemented));
             }
             tokio::time::sleep(PROBE_INTERVAL).await;

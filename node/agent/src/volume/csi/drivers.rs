@@ -91,7 +91,7 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
                     crate::device_plugins::register(&ctx.devices, &plugin).await
                 }
                 Change::DraPlugin(plugin, services) => {
-                    crate::dra_drivers::register(ctx, pods, &plugin, &services).await;
+                    crate::dra_drivers::register(ctx, pods, plugin, &services);
                 }
                 Change::DraPluginRemoved(plugin) => {
                     ctx.devices.manager.claims.drivers.remove(&plugin)
