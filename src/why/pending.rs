@@ -56,7 +56,8 @@ impl Subject {
             None => vec![
                 client
                     .request(http::Method::GET, &api_path(&self.object, namespace)?, None)
-                    .await?,
+                    .await
+                    .with_context(|| format!("reading {}", self.object.join("/")))?,
             ],
         };
         let explainer = Explainer::new(client.clone(), configuration).await?;

@@ -218,6 +218,12 @@ impl Explainer {
         let pod = templates.apply(&mut self.shared.state.lock().cluster, pod, 0);
         let (name, verdict) = (pod.scheduler_name(), last_verdict(&pod.pod));
         let has_profile = self.shared.state.lock().cluster.profiles.find(&pod).is_some();
+        let is_new = verdict.is_none()
+            && self
+                .sources
+                .pods
+                .get(&pod.namespace, &pod.name)
+                .is_some_and(|one| one.metadata.uid == pod.pod.metadata.uid);
         let is_served = has_profile || verdict.is_some() || self.has_leader(name).await;
         let cluster = &mut self.shared.state.lock().cluster;
         let mut obstacles = Vec::from_iter((!is_served).then(|| {
@@ -242,6 +248,8 @@ impl Explainer {
             notes.push("Extenders are not asked, and may reject more nodes.".into());
         }
         match explanation.status {
+            Status::Fits if is_new => notes
+                .push("No scheduler has tried it yet. If that lasts, see trireme status.".into()),
             Status::Unschedulable => {
                 notes.extend(placement::preemption(cluster, self.sources.listers(), &pod, &|| {
                     self.sources.budgets()
