@@ -60,6 +60,7 @@ async fn until_firing(monitor: &Machine, alerts: &[&str]) {
 /// Causes the events without which some series don't exist, and looks for all series.
 async fn check_upstream_series(monitor: &Machine, master: &Machine) -> Result<()> {
     run_pod(master, master).await?;
+    kubectl(master, "get nodes,pods").await?;
     let hasty = "get --raw '/api/v1/namespaces/default/pods/web/log?timeout=1ns'";
     until("a request times out", || async { kubectl(master, hasty).await.is_err() }).await;
     let absent = json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
