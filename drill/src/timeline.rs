@@ -209,6 +209,9 @@ impl Timeline {
                 }
             }
         }
+        // Events come in bursts, at the pace of the writes.
+        let pace = lanes.get(&Probe::Writes).map_or(0, |lane| lane.usual_ms);
+        lanes.entry(Probe::Watches).and_modify(|lane| lane.usual_ms = pace);
         lanes.into_values().collect()
     }
 }

@@ -90,8 +90,9 @@ fn answers(report: &Report) -> String {
         _ => "Unknown",
     };
     let worst = report.steps.iter().flat_map(|step| &step.pauses).max_by_key(|pause| pause.ms);
-    let worst = worst.map(|pause| {
-        format!("for writes; longest of all: {}, {}", label(&pause.probe), time(pause.ms))
+    let worst = worst.map(|pause| match &pause.probe {
+        Probe::Writes => "for writes; nothing paused longer".to_owned(),
+        other => format!("for writes; longest of all: {}, {}", label(other), time(pause.ms)),
     });
     let writes = report.longest(&Probe::Writes).map_or("Unknown".to_owned(), time);
     let cards = [

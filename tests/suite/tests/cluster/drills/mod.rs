@@ -93,40 +93,60 @@ mod slow {
     }
 
     #[tokio::test]
-    async fn a_planted_bug_fails_each_check() -> Result<()> {
+    async fn a_planted_lost_write_is_found() -> Result<()> {
+        finds(Bug::LosesWrites, "lost-write").await
+    }
+
+    #[tokio::test]
+    async fn a_planted_stale_read_is_found() -> Result<()> {
+        finds(Bug::CachesReads, "stale-read").await
+    }
+
+    #[tokio::test]
+    async fn a_planted_gap_in_a_watch_is_found() -> Result<()> {
+        finds(Bug::DropsEvents, "watch-gap").await
+    }
+
+    #[tokio::test]
+    async fn a_planted_write_of_a_deposed_leader_is_found() -> Result<()> {
+        finds(Bug::IgnoresFences, "deposed-leader").await
+    }
+
+    #[tokio::test]
+    async fn a_planted_copy_of_a_pod_is_found() -> Result<()> {
         require!(Containers);
-        let mut cluster = Cluster::isolated(one_master("oci")).await?;
-        for (bug, check) in [
-            (Bug::LosesWrites, "lost-write"),
-            (Bug::CachesReads, "stale-read"),
-            (Bug::DropsEvents, "watch-gap"),
-            (Bug::IgnoresFences, "deposed-leader"),
-            (Bug::CopiesPod, "pod-twice"),
-            (Bug::EvictsPods, "false-eviction"),
-        ] {
-            let proxies = Proxies::start(&cluster, Some(bug)).await?;
-            let mut command = proxies.drill(
-                "{fault: cut, target: host/c, duration: 1s}, {fault: cut, target: host/b}",
-            )?;
-            if bug == Bug::CopiesPod {
-                command.arg("--image").arg(runtime::image::node_binary::name());
-            }
-            let (report, planted) =
-                tokio::join!(expect(command.arg("--yes"), 1, "violated"), proxies.misbehave());
-            let report = planted.and(report)?;
-            let checks = column(&report["checks"], "name")
-                .into_iter()
-                .zip(column(&report["checks"], "status"));
-            let failed: Vec<_> =
-                checks.filter(|(_, status)| *status == "failed").map(|(name, _)| name).collect();
-            // Readers miss a lost write too.
-            assert!(
-                failed[0] == check && (failed.len() == 1 || bug == Bug::LosesWrites),
-                "{:#}",
-                report["checks"]
-            );
-            assert_eq!(column(&report["steps"], "status"), ["failed", "skipped"]);
+        finds(Bug::CopiesPod, "pod-twice").await
+    }
+
+    #[tokio::test]
+    async fn a_planted_eviction_is_found() -> Result<()> {
+        finds(Bug::EvictsPods, "false-eviction").await
+    }
+
+    /// The bug must fail its check, and end the drill.
+    async fn finds(bug: Bug, check: &str) -> Result<()> {
+        let runtime = if bug == Bug::CopiesPod { "oci" } else { "simulated" };
+        let mut cluster = Cluster::isolated(one_master(runtime)).await?;
+        let proxies = Proxies::start(&cluster, Some(bug)).await?;
+        let mut command = proxies
+            .drill("{fault: cut, target: host/c, duration: 1s}, {fault: cut, target: host/b}")?;
+        if bug == Bug::CopiesPod {
+            command.arg("--image").arg(runtime::image::node_binary::name());
         }
+        let (report, planted) =
+            tokio::join!(expect(command.arg("--yes"), 1, "violated"), proxies.misbehave());
+        let report = planted.and(report)?;
+        let checks =
+            column(&report["checks"], "name").into_iter().zip(column(&report["checks"], "status"));
+        let failed: Vec<_> =
+            checks.filter(|(_, status)| *status == "failed").map(|(name, _)| name).collect();
+        // Readers miss a lost write too.
+        assert!(
+            failed[0] == check && (failed.len() == 1 || bug == Bug::LosesWrites),
+            "{:#}",
+            report["checks"]
+        );
+        assert_eq!(column(&report["steps"], "status"), ["failed", "skipped"]);
         cluster.stop().await
     }
 
