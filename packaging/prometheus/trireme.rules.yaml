@@ -4,13 +4,16 @@ groups:
   - name: trireme-quorum
     rules:
       - alert: TriremeQuorumLost
+        # A follower may still name its dead leader, so only the leader itself or a majority proves a quorum.
         expr: >-
           count by (cluster, job) (up{job=~".*etcd.*"})
+          unless count by (cluster, job) (etcd_server_has_leader == 1 and etcd_server_is_leader == 1)
           unless count by (cluster, job) (etcd_server_has_leader == 1)
+          > (max by (cluster, job) (count by (cluster, job, instance) (etcd_network_known_peers)) + 1) / 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No reachable master knows a leader, so nothing in the cluster can change.
+          summary: No master leads a majority, so nothing in the cluster can change.
           description: Start the missing masters. If they are gone for good, run `trireme recover` on a survivor.
       - alert: TriremeQuorumAtRisk
         # The size comes from the members: a dead master may have left the list of targets.
