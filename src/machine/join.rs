@@ -22,6 +22,8 @@ use crate::terminal::{self, Output, Steps};
 
 /// Time for the controllers to sign `cluster-info` with a new token.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for the controllers of a new cluster to create `cluster-info` and its Role.
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two checks of the signature.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -132,7 +134,8 @@ async fn discover(string: &mut JoinString) -> Result<String> {
     let config = client::Config { servers, tls: Tls::Unverified, ..client::Config::default() };
     let client = Client::remote(config)?;
     let token = string.bootstrap_token()?;
-    let end = Instant::now() + SIGNATURE_TIMEOUT;
+    let start = Instant::now();
+    let mut end = start + SIGNATURE_TIMEOUT;
     let info = loop {
         let info = retry::requests(|| async {
             match client.request(Method::GET, CLUSTER_INFO, None).await {
@@ -144,6 +147,13 @@ async fn discover(string: &mut JoinString) -> Result<String> {
             }
         });
         let info = info.await;
+        let code =
+            info.as_ref().err().and_then(|error| error.downcast_ref()).map(client::Error::code);
+        if matches!(code, Some(403 | 404)) && start.elapsed() < PUBLICATION_TIMEOUT {
+            end = Instant::now() + SIGNATURE_TIMEOUT;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
         let info = info.with_context(|| {
             format!("requesting cluster-info from {}", string.servers.join(", "))
         })?;
