@@ -20,6 +20,7 @@ mod drills;
 mod examples;
 mod extending;
 mod failover;
+mod faults;
 mod gangs;
 mod image_pull;
 mod images;

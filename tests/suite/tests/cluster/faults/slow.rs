@@ -289,3 +289,24 @@ async fn faults_need_the_setting_a_permission_the_reservation_and_a_quorum() -> 
     assert!(refusal(target.inject(&kill).await).contains("would cost the quorum"));
     Ok(())
 }
+
+#[tokio::test]
+async fn the_command_measures_a_cut_of_its_own_master_and_may_be_killed() -> Result<()> {
+    require!(Containers, MACHINES);
+    let lab = Lab::new("--set drills=true", "--no-node").await?;
+    let (m1, target) = (&lab.machines[0], lab.target()?);
+    let drill = "trireme drill /tmp/steps --yes --interval 250ms --skip-probe services,dns,scheduling,controllers";
+    until_whole(&target).await;
+    m1.pipe("cat >/tmp/steps", "steps: [{fault: cut, target: host/m1, duration: 20s}]").await?;
+    // Longer than a reservation lasts, so the drill has reached the other masters meanwhile.
+    println!("{}", m1.run(&format!("{drill} 2>&1 | tee /dev/stderr")).await?);
+    until_whole(&target).await;
+    m1.pipe("cat >/tmp/steps", "steps: [{fault: kill, target: host/m1, duration: 10m}]").await?;
+    let pid = m1.run(&format!("{drill} >/var/log/trireme/drill.log 2>&1 & echo $!")).await?;
+    let has_fault = || m1.root().join("run/trireme/drill_fault.json").exists();
+    stdx::wait::wait_until("the fault has started", has_fault).await;
+    m1.run(&format!("kill -KILL {pid}")).await?;
+    until_whole(&target).await;
+    assert!(!has_fault());
+    Ok(())
+}
