@@ -107,7 +107,7 @@ impl Recovery {
         let (own, dir) = (self.address(&flags)?, store_files::data_dir(&flags));
         let loss = |revision| {
             format!(
-                "writes after revision {revision}, which only the other masters may have, will be lost"
+                "writes after revision {revision} that only the other masters have will be lost"
             )
         };
         // A running server is asked first, so that a refusal doesn't disturb it.
