@@ -51,7 +51,15 @@ async fn try_refresh(settings: &Settings) -> Result<()> {
     }
     let text = map["data"]["kubeconfig"].as_str().context("no kubeconfig in the ConfigMap")?;
     let published = kubeconfig::read(text, Path::new("/"))?;
-    let (servers, ca_pem) = (merge(&held.servers, published.servers), published.tls.ca_pem()?);
+    let (mut servers, ca_pem) = (merge(&held.servers, published.servers), published.tls.ca_pem()?);
+    // After a recovery or a move, the list may still name only lost masters, which could never correct it.
+    if held.servers.iter().any(|known| !servers.contains(known)) {
+        let tls = Tls::Pem { ca: held.ca_pem.clone(), identity: None };
+        let listed = Client::remote(Config { servers: servers.clone(), tls, ..Config::default() })?;
+        if listed.request(Method::GET, PATH, None).await.is_err() {
+            servers.clone_from(&held.servers);
+        }
+    }
     if (&servers, &ca_pem) == (&held.servers, &held.ca_pem) {
         return Ok(());
     }
