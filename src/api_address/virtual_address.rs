@@ -19,6 +19,8 @@ const GROUP: &str = "api-address";
 const NOT_READY: u64 = 1;
 const READY: u64 = 2;
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Probes that a standby must pass after a failed one, so that overloaded masters don't hand the address around.
+const RECOVERY_PASSES: u32 = 20;
 /// Time in which a standby takes a released address.
 const HANDOVER_TIME: Duration = Duration::from_millis(75);
 
@@ -36,7 +38,7 @@ pub(super) async fn run(master: &Master, address: IpAddr, stop: &Shutdown) {
     tokio::join!(
         announcer::run_with_resets(config, plans, held_sender, stop.clone()),
         stop.guard(kernel.keep(&plan, held.clone())),
-        stop.guard(keep_rank(master, &plan)),
+        stop.guard(keep_rank(master, &plan, held.clone())),
         stop.guard(keep_recorded(master, held)),
     );
     let was_held = kernel.state.lock().as_ref().is_some_and(|state| state.is_held);
@@ -49,9 +51,15 @@ pub(super) async fn run(master: &Master, address: IpAddr, stop: &Shutdown) {
 
 /// Each master prefers itself, so the one with the higher revision wins. If no master is ready, one still holds the
 /// address, and clients get an error instead of a timeout.
-async fn keep_rank(master: &Master, plan: &watch::Sender<Plan>) {
+async fn keep_rank(master: &Master, plan: &watch::Sender<Plan>, held: watch::Receiver<Held>) {
+    let mut missing_passes = 0;
     loop {
-        let ready = master.is_ready().await;
+        missing_passes = match master.is_ready().await {
+            false => RECOVERY_PASSES,
+            true if held.borrow().is_empty() => u32::saturating_sub(missing_passes, 1),
+            true => 0,
+        };
+        let ready = missing_passes == 0;
         let rank = if ready { READY } else { NOT_READY };
         if plan.send_if_modified(|plan| std::mem::replace(&mut plan.revision, rank) != rank) {
             tracing::info!(ready, "readiness for the virtual address changed");

@@ -1,11 +1,16 @@
-//! Addresses of installed clusters, with kubectl and etcdctl on a machine behind a router.
+//! Failures and changes of addresses, mostly with kubectl and etcdctl on a machine behind a router.
 
 use anyhow::{Context, Result};
+use client::Client;
 use harness::site::{Machine, Site};
+use harness::{Cluster, Options};
+use k8s_openapi::api::core::v1::Namespace;
 use requirements::require;
 use serde_json::Value;
+use std::net::IpAddr;
 use suite::machines::{MACHINES, install, kubectl, run_pod, until_healthy};
 use suite::wait::{until, until_some};
+use tokio::{io::AsyncReadExt, net::TcpStream};
 
 const ADDRESS: &str = "10.77.1.100";
 /// The disk is this host's.
@@ -163,4 +168,32 @@ async fn a_node_finds_its_only_master_through_an_address_that_was_added_later() 
         .await?;
     assert_eq!(master.run("nft list tables").await?, "");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_reach_all_masters_and_the_address_leaves_a_disconnected_one_with_its_connections()
+-> Result<()> {
+    require!(Root);
+    let mut cluster = Cluster::start(Options::simulated(0)).await?;
+    super::add_and_remove_names(&cluster).await?;
+    let (holder, address) = until_some("a holder", || async {
+        let status = &cluster.status().await.ok()?["api_address"];
+        Some((
+            status["holder"].as_str()?.to_owned(),
+            status["address"].as_str()?.parse::<IpAddr>().ok()?,
+        ))
+    })
+    .await;
+    let mut config = client::kubeconfig::load(&cluster.dir().join("kubeconfig"))?;
+    config.servers = vec![format!("https://{address}:6443").parse()?];
+    let client = Client::remote(config)?;
+    let reads = || async { client.get::<Namespace>("", "default").await.is_ok() };
+    let mut idle = TcpStream::connect((address, 2379)).await?;
+    until("a read at the address", reads).await;
+    cluster.host("cut", &holder).await?;
+    let end = tokio::time::timeout(harness::WAIT_TIMEOUT, idle.read_u8()).await;
+    assert!(end.context("the idle connection is still open")?.is_err());
+    until("a read at another master", reads).await;
+    cluster.host("heal", &holder).await?;
+    cluster.stop().await
 }
