@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 use super::cut::Exemption;
-use super::record::{API, END_TIMEOUT, Order, RESERVATION_TTL, START_DELAY};
+use super::record::{API, END_TIMEOUT, Order, Phase, RESERVATION_TTL, START_DELAY};
 use crate::target::{Fault, Target, TargetError, Topology};
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const INJECT_ATTEMPTS: usize = 3;
 /// Timeout of requests that need nothing but the store.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -102,6 +103,20 @@ impl InstalledCluster {
         self.client.lock().clone()
     }
 
+    /// The latest order, once it is started or cancelled.
+    async fn decided_order(&self) -> Result<Option<Order>, TargetError> {
+        let (client, path) = (self.client(), self.path("faults"));
+        loop {
+            match retry::<Option<Order>>(&client, Method::GET, &path, None, RESERVATION_TTL).await?
+            {
+                Some(order) if order.phase == Phase::Preparing => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
+                order => return Ok(order),
+            }
+        }
+    }
+
     fn path(&self, resource: &str) -> String {
         format!("{resource}/{}", self.name)
     }
@@ -136,11 +151,24 @@ impl Target for InstalledCluster {
     }
 
     async fn inject(&self, fault: &Fault) -> Result<Instant, TargetError> {
-        request::<()>(&self.client(), Method::POST, &self.path("faults"), Some(json!(fault)))
-            .await?;
-        let begins = Instant::now() + START_DELAY;
+        let earlier = self.decided_order().await?.map(|order| order.id);
+        let (client, path, sent, mut attempt) =
+            (self.client(), self.path("faults"), Instant::now(), 1);
+        let began = loop {
+            let error = match request(&client, Method::POST, &path, Some(json!(fault))).await {
+                Ok(()) => break Instant::now() + START_DELAY,
+                Err(error @ TargetError::Refused(_)) if attempt == 1 => return Err(error),
+                Err(error) => error,
+            };
+            // The fault may have hit the master before its response left.
+            match self.decided_order().await?.filter(|order| Some(order.id) != earlier) {
+                Some(order) if order.phase == Phase::Started => break sent,
+                None if attempt < INJECT_ATTEMPTS => attempt += 1,
+                _ => return Err(error),
+            }
+        };
         tokio::time::sleep(START_DELAY).await;
-        Ok(begins)
+        Ok(began)
     }
 
     async fn heal(&self) -> Result<(), TargetError> {
