@@ -235,10 +235,11 @@ impl Observer {
     /// Runs all checks on everything since the start.
     pub(crate) async fn check(&self) -> Result<Vec<CheckReport>> {
         let journal = self.journal.lock().clone();
-        let mut entries = Vec::new();
+        let mut reads = Vec::new();
         for (_, ledger) in &self.servers {
-            entries.push(retry("reading the writes back", || ledger.entries()).await.ok());
+            reads.push(async { retry("reading the writes back", || ledger.entries()).await.ok() });
         }
+        let entries = futures::future::join_all(reads).await;
         if entries.iter().all(Option::is_none) {
             return Err(Error::Failed(
                 "the drill's writes could not be read from any server".into(),

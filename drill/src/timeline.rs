@@ -50,7 +50,16 @@ impl Series {
         };
         let times =
             self.successes.iter().copied().filter(|time| !(is_balanced && is_flapping(*time)));
-        let times: Vec<u64> = times.chain(self.is_running.then_some(u64::MAX)).collect();
+        let mut times: Vec<u64> = times.chain(self.is_running.then_some(u64::MAX)).collect();
+        if matches!(self.probe, Probe::Scheduling | Probe::Controllers) {
+            // A single success between two pauses is work from before the fault, which was seen late.
+            let long = self.usual() * 2;
+            let single = times.windows(3).filter(|three| {
+                three[2] != u64::MAX && (three[1] - three[0]).min(three[2] - three[1]) > long
+            });
+            let single: Vec<u64> = single.map(|three| three[1]).collect();
+            times.retain(|time| !single.contains(time));
+        }
         let gaps = times.windows(2).map(|pair| pair[0].max(window.start)..pair[1].min(window.end));
         gaps.filter(|gap| !gap.is_empty()).collect()
     }
@@ -227,6 +236,14 @@ mod tests {
         good.iter().for_each(|ms| track.record(at(ms), Ok(())));
         bad.iter().for_each(|ms| track.record(at(ms), Err(Error::Failed("refused".into()))));
         track
+    }
+
+    #[test]
+    fn a_decision_that_is_seen_late_does_not_split_a_pause() {
+        let timeline = Timeline::new();
+        let _running =
+            series(&timeline, Probe::Scheduling, "a", &[0, 100, 200, 1200, 4200, 4300], &[]);
+        assert_eq!(timeline.pauses(&(0..4300), &[])[0].ms, 4000);
     }
 
     #[test]

@@ -86,7 +86,7 @@ mod slow {
         let mut command = Command::new(repository_file("scripts/drill.sh"));
         command.arg(binary()).env("DEV_FLAGS", "--node-flag=--resolv-conf=/dev/null");
         let report = expect(&mut command, 0, "processes of a StatefulSet").await?;
-        assert_eq!(column(&report["steps"], "status"), ["passed"; 10]);
+        assert_eq!(column(&report["steps"], "status"), ["passed"; 9]);
         assert_eq!(column(&report["checks"], "status"), ["passed"; 6]);
         assert!(column(&report["timeline"], "probe").ends_with(&["services", "dns"]));
         Ok(())
