@@ -1,11 +1,8 @@
 //! Checks of the ledger: no acknowledged write lost, no stale read, no gap in a watch.
 
 use crate::history::{Operation, Outcome, disorder, settled};
-use crate::linearizable::{self, Verdict};
 use crate::report::{Check, CheckReport};
 use std::{collections::BTreeSet, time::Duration};
-
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Operations and watch events of all clients.
 #[derive(Clone, Default)]
@@ -69,37 +66,45 @@ impl Journal {
         )
     }
 
+    /// Checks linearizability. Values are unique and revisions give the order of the writes, so it takes no search,
+    /// which would be exponential in the requests that a long pause keeps open.
     pub(crate) fn stale_reads(&self) -> CheckReport {
-        let reads =
-            self.operations.iter().filter(|one| matches!(one.outcome, Outcome::Read(_))).count();
-        let (violation, doubt) =
-            match linearizable::check(&settled(&self.operations), SEARCH_TIMEOUT) {
-                Verdict::Linearizable => (None, (reads == 0).then_some("no read succeeded")),
-                Verdict::Violation(text) => (Some(self.outdated_read().unwrap_or(text)), None),
-                Verdict::Unknown => (None, Some("the search for a linearization gave up")),
-            };
-        CheckReport::new(Check::StaleRead, format!("{reads} reads, linearizable"), violation)
-            .doubted(doubt)
+        let mut operations = settled(&self.operations);
+        operations.sort_by_key(|one| one.key);
+        let reads = operations.iter().filter(|one| matches!(one.outcome, Outcome::Read(_))).count();
+        let pages = operations.chunk_by(|a, b| a.key == b.key);
+        let violations =
+            pages.flat_map(|page| page.iter().filter_map(move |one| self.contradiction(one, page)));
+        CheckReport::new(Check::StaleRead, format!("{reads} reads, linearizable"), violations)
+            .doubted((reads == 0).then_some("no read succeeded"))
     }
 
-    /// Explains the most common violation in plain words.
-    fn outdated_read(&self) -> Option<String> {
-        let mut operations = self.operations.clone();
-        operations.sort_by_key(|one| one.key);
-        let pages = operations.chunk_by(|a, b| a.key == b.key);
-        pages.flat_map(|page| page.iter().map(move |one| (page, one))).find_map(|(page, read)| {
-            let Outcome::Read(seen) = read.outcome else { return None };
-            let found = seen.map(|seen| seen.revision);
-            let write = page
-                .iter()
-                .find(|one| one.returned < read.called && one.outcome.revision() > found)?;
-            let revision = write.outcome.revision()?;
-            Some(format!(
-                "a read from {} lacks revision {revision}, acknowledged by {}",
-                self.origin(read),
-                self.origin(write)
-            ))
-        })
+    /// Reason why an operation can't have taken effect at its revision.
+    fn contradiction(&self, operation: &Operation, page: &[Operation]) -> Option<String> {
+        if let Some(seen) = operation.outcome.seen() {
+            let source = (Some(seen.value), Some(seen.revision));
+            let write =
+                page.iter().find(|one| (one.action.writes(), one.outcome.revision()) == source);
+            if write.is_none_or(|write| operation.returned < write.called) {
+                return Some(format!(
+                    "a read from {} has a revision {} that no write made",
+                    self.origin(operation),
+                    seen.revision
+                ));
+            }
+        }
+        let revision = |one: &Operation| {
+            one.outcome.revision().or(one.outcome.seen().map(|seen| seen.revision))
+        };
+        let newer = page
+            .iter()
+            .find(|one| one.returned < operation.called && revision(one) > revision(operation))?;
+        Some(format!(
+            "a response of {} lacks revision {}, returned by {}",
+            self.origin(operation),
+            revision(newer)?,
+            self.origin(newer)
+        ))
     }
 
     pub(crate) fn watch_gaps(&self) -> CheckReport {
@@ -193,6 +198,47 @@ mod tests {
         let reports = [(1, 11), (2, 12), (3, 13)].map(read);
         assert!(reports[0].violations[0].contains("lacks revision 12"));
         assert_eq!(reports.map(|one| one.status), [Failed, Passed, Passed]);
+    }
+
+    #[test]
+    fn the_check_of_reads_agrees_with_the_search_for_a_linearization() {
+        use crate::linearizable::{Verdict, check};
+        use rand::{RngExt as _, SeedableRng, rngs::Xoshiro256PlusPlus};
+        let (mut random, mut valid) = (Xoshiro256PlusPlus::seed_from_u64(1), 0);
+        for _ in 0..2000 {
+            let operation = |at: u64| {
+                let (value, called) = (random.random_range(0..4u64), random.random_range(0..10u64));
+                let seen = (value > 0).then_some(Seen { value, revision: value.cast_signed() });
+                let (action, outcome) = match (at, value) {
+                    (4.., _) => (Action::Get, Outcome::Read(seen)),
+                    (_, 0) => (Action::Put(at), Outcome::Unknown),
+                    _ => (Action::Put(at), Outcome::Written(at.cast_signed())),
+                };
+                Operation {
+                    client: 0,
+                    key: 0,
+                    action,
+                    outcome,
+                    called,
+                    returned: called + random.random_range(1..10u64),
+                }
+            };
+            let journal = Journal {
+                servers: vec!["m1".into()],
+                operations: (1..7).map(operation).collect(),
+                ..Journal::default()
+            };
+            let is_valid =
+                check(&journal.operations, Duration::from_secs(600)) == Verdict::Linearizable;
+            assert_eq!(
+                journal.stale_reads().status == Passed,
+                is_valid,
+                "{:?}",
+                journal.operations
+            );
+            valid += usize::from(is_valid);
+        }
+        assert!((100..1900).contains(&valid), "{valid}");
     }
 
     #[test]

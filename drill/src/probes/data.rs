@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Writes to one page. It bounds the size of an object, and the search for a linearization.
+/// Writes to one page. It bounds the size of an object, and the time to check its reads.
 const PAGE_LENGTH: usize = 32;
 /// A watch is renewed before its server would end it, so that every other end is a sign of a fault.
 const WATCH_LENGTH: Duration = Duration::from_secs(240);
