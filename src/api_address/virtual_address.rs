@@ -54,7 +54,8 @@ pub(super) async fn run(master: &Master, address: IpAddr, stop: &Shutdown) {
 async fn keep_rank(master: &Master, plan: &watch::Sender<Plan>, held: watch::Receiver<Held>) {
     let mut missing_passes = 0;
     loop {
-        missing_passes = match master.is_ready().await {
+        // The first probe may have waited for a leader that has just failed.
+        missing_passes = match master.is_ready().await || master.is_ready().await {
             false => RECOVERY_PASSES,
             true if held.borrow().is_empty() => u32::saturating_sub(missing_passes, 1),
             true => 0,

@@ -4,20 +4,20 @@
 //! packet tells of the failure. The times include the command that pulls it, and the start of the client.
 
 use anyhow::{Context, Result, ensure};
-use futures::{StreamExt, stream::FuturesUnordered};
 use harness::{Cluster, Options, until, until_some};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use crate::figures;
 
 const ROUNDS: usize = 5;
-/// Interval at which clients are started until one succeeds.
-const ATTEMPT_INTERVAL: Duration = Duration::from_millis(50);
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval of attempts to connect. Clients started at this rate would take all processors.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Time for the failure detection to learn a new leader's heartbeats.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
@@ -62,8 +62,9 @@ async fn round(measure: impl AsyncFn(&Bench, &str) -> Result<Duration>) -> Resul
     until("kubectl works", || succeeds(bench.kubectl())).await;
     sleep(SETTLE_TIME).await;
     let holder = until_some("the holder leads the store", || bench.leading_holder()).await;
-    let time =
-        timeout(TIMEOUT, measure(&bench, &holder)).await.context("the address did not move")??;
+    let time = timeout(TIMEOUT, measure(&bench, &holder))
+        .await
+        .context("no success after the failure")??;
     bench.cluster.host("kill", &holder).await?;
     bench.cluster.stop().await?;
     Ok(time)
@@ -120,20 +121,16 @@ impl Bench {
         None
     }
 
-    /// Time from the failure to the first success of a command that was started after it.
+    /// Time from the failure to the first success of a command that starts once the address accepts connections. One
+    /// that starts earlier waits a second for the retry of TCP.
     async fn write(&self, holder: &str, command: impl Fn() -> Command) -> Result<Duration> {
         let start = Instant::now();
         self.cluster.host("cut", holder).await?;
-        let (mut attempts, mut ticks) =
-            (FuturesUnordered::new(), tokio::time::interval(ATTEMPT_INTERVAL));
-        loop {
-            tokio::select! {
-                _ = ticks.tick() => attempts.push(succeeds(command())),
-                Some(has_worked) = attempts.next() => if has_worked {
-                    return Ok(start.elapsed());
-                },
-            }
-        }
+        let connect =
+            || timeout(ATTEMPT_INTERVAL, TcpStream::connect((self.address.as_str(), 6443)));
+        while !matches!(connect().await, Ok(Ok(_))) {}
+        while !succeeds(command()).await {}
+        Ok(start.elapsed())
     }
 
     /// Time from the failure until a watch that was open before it prints a later write.
