@@ -38,8 +38,6 @@ mod network;
 mod node;
 mod policy;
 mod rbac;
-mod resource;
-mod scheduling;
 mod storage;
 
 #[cfg(test)]

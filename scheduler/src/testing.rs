@@ -5,7 +5,6 @@ use crate::{
     framework::Listers,
     node_info::NodeInfo,
     pod_info::{Namespaces, PodInfo},
-    profiles::Profiles,
     volumes::Volumes,
     workloads::Workloads,
 };
@@ -111,8 +110,4 @@ pub(crate) fn namespaces() -> Namespaces {
 
 pub(crate) fn config() -> Config {
     Config::default()
-}
-
-pub(crate) fn profiles() -> Arc<Profiles> {
-    Arc::new(Profiles::standard(&config()))
 }

@@ -1,7 +1,6 @@
 //! Claims and volumes as the scheduler sees them, and the writes that bind a Pod's claims on the
 //! selected node.
 
-pub(crate) mod binding;
 pub(crate) mod capacity;
 
 use crate::{node_info::NodeInfo, pod_info::PodInfo, resources::whole};
@@ -40,8 +39,7 @@ pub trait Volumes: Send + Sync {
 }
 
 /// Volumes that are reserved for claims which are not bound yet: claim by name of the volume.
-#[derive(Default)]
-pub(crate) struct AssumedVolumes(pub(crate) HashMap<String, String>);
+pub(crate) type AssumedVolumes = HashMap<String, String>;
 
 pub(crate) struct FromInformers {
     claims: Informer<PersistentVolumeClaim>,
@@ -128,7 +126,7 @@ impl Volumes for FromInformers {
 
 /// Writes that are necessary before a Pod can be bound.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// Volumes to reserve for claims.
     pub(crate) bind: Vec<(Arc<PersistentVolume>, Arc<PersistentVolumeClaim>)>,
     /// Claims whose volumes have to be provisioned for the node.
@@ -214,12 +212,6 @@ fn check_claim(
         return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
     }
     Ok(())
-}
-
-pub(crate) fn key(claim: &PersistentVolumeClaim) -> String {
-    let meta = &claim.metadata;
-    let namespace = meta.namespace.as_deref().unwrap_or_default();
-    format!("{namespace}/{}", meta.name.as_deref().unwrap_or_default())
 }
 
 /// `spec.volumeName`.

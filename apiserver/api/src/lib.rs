@@ -25,8 +25,6 @@ pub mod selector;
 
 pub mod quantity;
 
-pub mod device_quota;
-
 pub mod cron;
 
 pub mod validation;
@@ -59,8 +57,6 @@ pub mod bootstrap;
 pub mod bootstrap_token;
 
 pub mod node_certificates;
-
-pub mod placement;
 
 pub mod policy_views;
 

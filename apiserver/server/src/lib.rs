@@ -48,7 +48,6 @@ mod strategy;
 
 mod aggregation;
 mod backend;
-pub mod faults;
 mod forward;
 mod streaming;
 
@@ -59,8 +58,6 @@ mod bootstrap;
 mod configuration_file;
 mod local;
 mod metrics;
-mod node_loads;
-mod revision_times;
 mod sessions;
 
 pub use admission::{
@@ -69,7 +66,6 @@ pub use admission::{
 use api::fields;
 pub use config::Config;
 pub use error::Error;
-pub use kinds::core::config_map::check_config_map;
 pub use server::Server;
 
 #[cfg(test)]

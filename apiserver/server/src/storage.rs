@@ -11,7 +11,6 @@ pub(crate) mod follow;
 pub(crate) mod footprint;
 pub(crate) mod keys;
 pub mod memory;
-pub mod offline;
 pub(crate) mod pages;
 mod reader;
 mod shared_lease;

@@ -29,6 +29,7 @@ const ABSENT: &[&str] = &[
     "NamespaceExists",
     "NodeDeclaredFeatureValidator",
     "OwnerReferencesPermissionEnforcement",
+    "PodGroupProtection",
     "PodNodeSelector",
     "PodTolerationRestriction",
 ];

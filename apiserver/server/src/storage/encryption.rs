@@ -116,7 +116,7 @@ impl Encrypted {
     }
 
     /// Decrypts the value of a key.
-    pub(super) async fn open(&self, key: &Bytes, value: Bytes) -> Result<Bytes, Error> {
+    async fn open(&self, key: &Bytes, value: Bytes) -> Result<Bytes, Error> {
         if is_plain(&self.rules.load(), &value) {
             return Ok(value);
         }

@@ -14,11 +14,9 @@
 //! | `/metrics/cadvisor` | [`cadvisor`] |
 //! | `/metrics/probes` | [`probes`] |
 //! | `/stats/summary` | [`summary`] |
-//! | `/stats/load` | [`load`] |
 
 pub(crate) mod cadvisor;
 pub(crate) mod kubelet;
-mod load;
 pub(crate) mod probes;
 pub(crate) mod resource;
 pub(crate) mod summary;
@@ -48,7 +46,6 @@ pub(crate) struct NodeUsage {
     runtime: Arc<dyn Runtime>,
     latest: tokio::sync::Mutex<Option<Arc<Sample>>>,
     pub(crate) disk: DiskReaders,
-    pub(crate) load: load::LoadMeter,
     pub(crate) probes: ProbeMetrics,
 }
 
@@ -92,7 +89,6 @@ impl NodeUsage {
             runtime,
             latest: tokio::sync::Mutex::default(),
             disk: DiskReaders::default(),
-            load: load::LoadMeter::default(),
             probes: ProbeMetrics::default(),
         }
     }

@@ -10,7 +10,7 @@ use crate::workload::Tolerance;
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "partition",
     description: "two-way, one-way and partial partitions between members",
-    needs: &[Root, Program("ip"), Program("nsenter")],
+    needs: &[Root, Program("ip"), Program("nft"), Program("nsenter")],
     isolation: Isolation { hosts: true, disks: false, process_faults: false },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),
@@ -25,21 +25,25 @@ async fn turn(stage: &mut Stage<'_>) -> Result<()> {
     let network = stage.members.network();
     let kind = match stage.turn % 4 {
         0 => {
-            network.cut(target, &others, false).await?;
+            for other in others {
+                network.cut(target, other).await?;
+            }
             "isolated"
         }
         1 => {
-            network.cut(target, &others, true).await?;
+            for other in others {
+                network.drop_packets(target, other).await?;
+            }
             "no incoming"
         }
         2 => {
             for other in others {
-                network.cut(other, &[target], true).await?;
+                network.drop_packets(other, target).await?;
             }
             "no outgoing"
         }
         _ => {
-            network.cut(target, &others[..1], false).await?;
+            network.cut(target, others[0]).await?;
             "partial"
         }
     };

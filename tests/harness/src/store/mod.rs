@@ -4,8 +4,8 @@
 mod requests;
 
 use anyhow::{Context, Result, bail};
-use drill::faults::Process;
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -259,10 +259,7 @@ impl Members {
     }
 
     fn signal(&self, at: usize, signal: Signal) -> Result<()> {
-        Process::find(self.pid(at)?)
-            .context("it has exited")?
-            .signal(signal)
-            .context("signalling a member")
+        kill(Pid::from_raw(self.pid(at)?), signal).context("signalling a member")
     }
 
     /// Process ID of a running member.

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, list, object_mut, set_if_null},
-    kinds::definition::KindDef,
+    kinds::definition::{KindDef, NoEffect},
     meta::{self, now_rfc3339},
-    shared::{conditions, devices},
+    shared::{conditions, devices, no_effect},
     status::{Errors, Path},
     table::row::Row,
 };
@@ -21,6 +21,7 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
+    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
 };
 

@@ -44,8 +44,7 @@ pub(super) fn measures(kind: &Kind, resource: &str) -> bool {
         return true;
     }
     if !kind.resource.group.is_empty() {
-        return kind.is("resource.k8s.io", "resourceclaims")
-            && api::device_quota::measures(resource);
+        return false;
     }
     if resource == kind.resource.plural && LEGACY_COUNTS.contains(&resource) {
         return true;

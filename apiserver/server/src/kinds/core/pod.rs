@@ -56,7 +56,6 @@ impl Strategy for Pod {
                 &["metadata", "ownerReferences"],
             ]),
             field_value,
-            shares_revisions: true,
             indexed_field: Some("spec.nodeName"),
             ..Rules::DEFAULT
         }

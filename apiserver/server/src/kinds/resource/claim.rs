@@ -52,21 +52,16 @@ impl Strategy for Claim {
         old: Option<&'a Value>,
     ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
         Box::pin(async move {
-            let mut errors = match old {
-                Some(old) => super::claim_status::authorize(ctx, object, old).await,
-                None => Vec::new(),
-            };
-            let Some(field) = self.admin_field(object, old) else { return Ok(errors) };
+            let Some(field) = self.admin_field(object, old) else { return Ok(Vec::new()) };
             let namespace = ctx.read("", "namespaces", text(object, "/metadata/namespace")).await?;
             if namespace["metadata"]["labels"][ADMIN_LABEL] == "true" {
-                return Ok(errors);
+                return Ok(Vec::new());
             }
             let why = format!(
                 "admin access to devices requires the `{ADMIN_LABEL}: true` label on the \
                  containing namespace"
             );
-            errors.insert(0, FieldError::forbidden(&field, &why));
-            Ok(errors)
+            Ok(vec![FieldError::forbidden(&field, &why)])
         })
     }
 }

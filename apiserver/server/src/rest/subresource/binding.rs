@@ -51,7 +51,7 @@ pub(crate) async fn bindings(call: &Call) -> Result<Answer, Status> {
     bind(&pod, binding, &options, Vec::new()).await
 }
 
-pub(super) fn decode(call: &Call) -> Result<(Value, WriteOptions), Status> {
+fn decode(call: &Call) -> Result<(Value, WriteOptions), Status> {
     input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let ty = registry().kind(GVK.group, GVK.version, GVK.kind);
@@ -70,7 +70,9 @@ async fn bind(
     options: &WriteOptions,
     labels: Vec<(String, Value)>,
 ) -> Result<Answer, Status> {
-    admit(call, &mut binding, options).await?;
+    admission::mutate(call, Operation::Create, Some(&mut binding), None, options.dry_run).await?;
+    admission::validate(call, Operation::Create, Some(&binding), None, options.dry_run).await?;
+    check_target(&binding)?;
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
     let mut attempts = Attempts::of(call);
@@ -78,7 +80,12 @@ async fn bind(
         let item = call.read(&key, attempts.is_retry()).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let (old, entries) = call.decode_unmanaged(&item)?;
-        let mut new = assign(call, &binding, &old, &labels, options)?;
+        for field in ["uid", "resourceVersion"] {
+            check_precondition(call, &binding, &old, field, options.dry_run)?;
+        }
+        check_pod(&old)?;
+        let mut new = bound(&old, &binding, &labels);
+        before::canonical(&call.kind, &mut new)?;
         let write = Write {
             key: key.clone(),
             new: Some(&mut new),
@@ -92,33 +99,6 @@ async fn bind(
         }
     }
     Err(crate::rest::update::conflict(call))
-}
-
-pub(super) async fn admit(
-    call: &Call,
-    binding: &mut Value,
-    options: &WriteOptions,
-) -> Result<(), Status> {
-    admission::mutate(call, Operation::Create, Some(binding), None, options.dry_run).await?;
-    admission::validate(call, Operation::Create, Some(binding), None, options.dry_run).await?;
-    check_target(binding)
-}
-
-/// Returns the Pod as an admitted binding leaves it.
-pub(super) fn assign(
-    call: &Call,
-    binding: &Value,
-    old: &Value,
-    labels: &[(String, Value)],
-    options: &WriteOptions,
-) -> Result<Value, Status> {
-    for field in ["uid", "resourceVersion"] {
-        check_precondition(call, binding, old, field, options.dry_run)?;
-    }
-    check_pod(old)?;
-    let mut new = bound(old, binding, labels);
-    before::canonical(&call.kind, &mut new)?;
-    Ok(new)
 }
 
 /// Checks that the target is a node.
@@ -160,7 +140,7 @@ fn check_pod(pod: &Value) -> Result<(), Status> {
 }
 
 /// Zone and region labels of a node.
-pub(super) async fn topology(call: &Call, node: &str) -> Result<Vec<(String, Value)>, Status> {
+async fn topology(call: &Call, node: &str) -> Result<Vec<(String, Value)>, Status> {
     let key = keys::object(&keys::folder("", "nodes"), "", node);
     let Some(item) = call.server.storage.get_local(&key).await?.item else { return Ok(Vec::new()) };
     let labels = document::head(&item.value).unwrap_or_default().metadata.labels;

@@ -89,7 +89,7 @@ impl Registers {
         match (answer.succeeded, inner) {
             (true, Answer::ResponsePut(_)) => Some(Outcome::Written(revision)),
             (false, Answer::ResponseRange(found)) => Some(Outcome::Refused(first(&found.kvs)?)),
-            _ => None,
+            (_, other) => panic!("unexpected response in a transaction: {other:?}"),
         }
     }
 }
@@ -114,7 +114,6 @@ pub fn value_of(entry: &KeyValue) -> Option<u64> {
 /// First key of a response; the inner `None` is an absent key.
 fn first(found: &[KeyValue]) -> Option<Option<Seen>> {
     let Some(entry) = found.first() else { return Some(None) };
-    // No client writes this value, so the check reports a damaged one.
-    let value = value_of(entry).unwrap_or(u64::MAX);
+    let value = value_of(entry).expect("only numbers are written");
     Some(Some(Seen { value, revision: entry.mod_revision }))
 }

@@ -1,4 +1,0 @@
-//! Controllers of dynamic resource allocation.
-
-pub(crate) mod device_taint_eviction;
-pub(crate) mod resourceclaim;
