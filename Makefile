@@ -11,13 +11,12 @@ BIN := $(CARGO_TARGET_DIR)/debug/trireme
 DATA_DIR ?= /tmp/trireme
 MASTERS ?= 3
 NODES ?= 2
-DEV_FLAGS ?=
 # `-p trireme` keeps the features of all dependencies unified, which avoids recompiling them.
 CARGO_TEST := cargo test --locked -p trireme
 RUNNER := python3 scripts/runner
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build dev test test-full verify fix unit suite sim fuzz faults clients conformance differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package
+.PHONY: help setup build dev drill test test-full verify fix unit suite sim fuzz faults clients conformance differ sequences tidy clippy fmt deny unused transcripts bench facts docs clean release package
 
 help: ## List the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -34,6 +33,8 @@ build: setup-build ## Build the binary
 
 dev: setup-dev build ## Run a local cluster with 3 masters and 2 nodes until Ctrl-C (MASTERS=n NODES=n DATA_DIR=dir)
 	@$(TOOLS)/bin/trireme dev --masters $(MASTERS) --nodes $(NODES) --data-dir $(DATA_DIR) $(DEV_FLAGS)
+drill: setup-dev build ## Make hosts of a new local cluster fail, and write the report drill.html (DRILL_FLAGS=…)
+	@DEV_FLAGS='--masters $(MASTERS) --nodes $(NODES) $(DEV_FLAGS)' scripts/drill.sh $(BIN) --interval 50ms --report drill.html $(DRILL_FLAGS)
 
 test: setup ## Run lints, unit tests and the suite on real clusters; without root, those that can run (STAGES=names)
 	@$(RUNNER) $(STAGES)
@@ -45,7 +46,6 @@ verify: setup deny unused ## Run all checks that need no cluster, and those of d
 fix: ## Fix formatting and simple lints
 	cargo fmt --all
 	cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
-
 fmt: ## Check code formatting
 	cargo fmt --all --check
 clippy: ## Run clippy; warnings are errors

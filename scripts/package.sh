@@ -21,6 +21,7 @@ install -D -m 755 "$binary" "$root/usr/bin/trireme"
 strip "$root/usr/bin/trireme"
 install -D -m 644 -t "$root/lib/systemd/system" packaging/systemd/*.service
 install -D -m 644 packaging/systemd/networkd.conf "$root/usr/lib/systemd/networkd.conf.d/50-trireme.conf"
+install -D -m 644 -t "$root/usr/share/trireme/prometheus" packaging/prometheus/*
 install -d "$root/usr/share/man/man1" "$root/usr/share/bash-completion/completions" \
   "$root/usr/share/zsh/vendor-completions" "$root/usr/share/fish/vendor_completions.d"
 "$binary" completion bash >"$root/usr/share/bash-completion/completions/trireme"

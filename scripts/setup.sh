@@ -172,6 +172,7 @@ if is_for test; then
   cmp -s scripts/linters.txt "$tools/linters/linters.txt" || install_linters || echo "note: the linters were not installed" >&2
 fi
 if is_for test && is_root; then
+  provide prometheus bin/prometheus
   provide crun bin/crun
   provide runsc bin/runsc
   provide containerd bin/containerd bin/containerd-shim-runc-v2 bin/ctr

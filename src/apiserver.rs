@@ -6,6 +6,7 @@ mod audit;
 mod authentication;
 mod authorization;
 pub(crate) mod command_line;
+mod control_plane_label;
 mod encryption;
 pub(crate) mod feature_gates;
 pub(crate) mod flags;
@@ -105,12 +106,14 @@ async fn run_on_external_etcd(args: &Args, config: &server::storage::etcd::Confi
         api.serving.apiserver_tls_min_version.clone_from(version);
     }
     let api = api.config(&args.store.name)?;
+    crate::certificate_metrics::report_master(&args.api.cert_dir, &api, &shutdown);
     let storage = server::storage::etcd::Etcd::connect(config, &shutdown);
     let storage = Box::pin(storage).await.context("connecting to --etcd-servers")?;
     storage.stand_for_election(&shutdown);
     let server = server::Server::start(api, Arc::new(storage), shutdown.clone()).await?;
-    args.api.publish_names(&server, None);
+    let address = args.api.start_tasks(&server, None);
     crate::dev::interrupted().await;
+    address.release().await;
     withdraw(&server).await;
     shutdown.trigger();
     server.closed().await;

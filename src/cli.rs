@@ -11,7 +11,7 @@ use stdx::telemetry::Format;
 use crate::process_setup::ProcessFlags;
 use crate::{
     apiserver, certs, cloud_controller_manager, completion, config_file, controllers, dev, dns,
-    doctor, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
+    doctor, drill, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
     snapshot, status, store, terminal, token, version, why,
 };
 
@@ -87,7 +87,12 @@ impl Cli {
             Command::Store(args) => args.log_filter(),
             _ => None,
         };
-        let default = if self.command.is_service() { "info" } else { "warn" };
+        let default = match &self.command {
+            // It forces a cluster on a temporary copy, also before a refusal.
+            Command::Recover(_) => "consensus::forced_recovery=error,warn",
+            command if command.is_service() => "info",
+            _ => "warn",
+        };
         format!(
             "{NOISY_TARGETS},{}",
             command_filter.as_deref().or(self.log.as_deref()).unwrap_or(default)
@@ -109,14 +114,19 @@ pub(crate) enum Command {
     Init(Box<machine::init::Args>),
     Join(Box<machine::join::Args>),
     Rejoin(machine::rejoin::Args),
+    Recover(machine::recover::Args),
+    Backup(crate::backup::command::Args),
     Service(machine::service_command::Args),
     Uninstall(machine::uninstall::Args),
     Forget(machine::forget::Args),
+    SetAddress(machine::address_change::command::Args),
+    Settings(crate::settings::command::Args),
     Dev(dev::Args),
     Status(status::Args),
     Env(env::Args),
     Kubeconfig(kubeconfig::Args),
     Doctor(doctor::Args),
+    Drill(Box<drill::Args>),
     Why(why::Args),
     Host(host::Args),
     Image(image::Args),
@@ -138,6 +148,10 @@ pub(crate) enum Command {
     Man(completion::ManArgs),
     #[command(hide = true)]
     Engine(dev::engines::Args),
+    #[command(hide = true)]
+    DrillProbe(drill::ProbeArgs),
+    #[command(hide = true)]
+    Fault(crate::faults::executor::Args),
 }
 
 impl Command {
@@ -164,14 +178,20 @@ impl Command {
             Self::Init(args) => Box::pin(machine::init::run(*args)).await,
             Self::Join(args) => Box::pin(machine::join::run(*args)).await,
             Self::Rejoin(args) => Box::pin(machine::rejoin::run(args)).await,
+            Self::Recover(args) => Box::pin(machine::recover::run(args)).await,
+            Self::Backup(args) => Box::pin(crate::backup::command::run(args)).await,
             Self::Service(args) => Box::pin(machine::service_command::run(args)).await,
             Self::Uninstall(args) => Box::pin(machine::uninstall::run(args)).await,
             Self::Forget(args) => Box::pin(machine::forget::run(args)).await,
+            Self::SetAddress(args) => Box::pin(machine::address_change::command::run(args)).await,
+            Self::Settings(args) => Box::pin(crate::settings::command::run(args)).await,
             Self::Dev(args) => dev::run(args).await,
             Self::Status(args) => Box::pin(status::run(args)).await,
             Self::Env(args) => env::run(&args).await,
             Self::Kubeconfig(args) => kubeconfig::run(args).await,
             Self::Doctor(args) => Box::pin(doctor::run(args)).await,
+            Self::Drill(args) => Box::pin(drill::run(*args)).await,
+            Self::DrillProbe(args) => drill::probe(args).await,
             Self::Why(args) => Box::pin(why::run(args)).await,
             Self::Host(args) => host::run(args).await,
             Self::Image(args) => image::run(args).await,
@@ -191,6 +211,7 @@ impl Command {
             Self::Dns(args) => dns::run(args).await,
             Self::Metrics(args) => metrics::run(args).await,
             Self::Completion(args) => completion::run(&args, Cli::command()),
+            Self::Fault(args) => Box::pin(crate::faults::executor::run(args)).await,
             Self::Engine(args) => dev::engines::run(&args),
             Self::Man(args) => completion::write_manual(&args, Cli::command()),
         }

@@ -40,6 +40,13 @@ pub(crate) fn expand(args: Vec<OsString>, program: &Command) -> Result<Expanded>
     let path = Path::new(&path);
     let text = stdx::file::read_text(path)
         .with_context(|| format!("reading config file {}", path.display()))?;
+    // As for kube-scheduler, the file may be a KubeSchedulerConfiguration.
+    let is_object =
+        serde_yaml_ng::from_str(&text).is_ok_and(|file: Value| file.get("kind").is_some());
+    if is_object && command.get_name() == "scheduler" {
+        args.splice(behind..behind, ["--scheduler-config".into(), path.into()]);
+        return Ok(Expanded { args, warnings: Vec::new() });
+    }
     let file = parse(&text, command).with_context(|| format!("config file {}", path.display()))?;
     args.splice(behind..behind, file.args);
     Ok(Expanded { args, warnings: file.warnings })

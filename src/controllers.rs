@@ -29,6 +29,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", value_parser = ["external"])]
     cloud_provider: Option<String>,
     #[command(flatten)]
+    port: crate::component_port::PortFlags,
+    #[command(flatten)]
     flags: ElectedFlags,
 }
 
@@ -94,6 +96,7 @@ pub(crate) async fn run(mut args: Args) -> Result<()> {
     let config = configuration(args.flags, &host, &args.root_ca_file, services)?;
     let client = Client::from_kubeconfig(&args.kubeconfig)?;
     let shutdown = Shutdown::new();
+    args.port.serve(crate::component_port::CONTROLLERS, &client, &shutdown)?;
     let informers = Informers::new(client.clone(), shutdown.clone());
     controllers::start_informers(&informers);
     let election = election::Config::new("kube-controller-manager", &host);

@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use stdx::pki::{Authority, CertSpec};
 
+use crate::machine::health;
+use crate::settings::{names::Endpoint, stored};
 use crate::{target_cluster, terminal};
 
 /// Print a kubeconfig with a new client certificate, for use on another machine.
@@ -20,6 +22,9 @@ pub(crate) struct Args {
     /// Groups of the user.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     groups: Vec<String>,
+    /// Server of the current context [default: the setting control-plane-endpoint, or api-address, or this master].
+    #[arg(long, value_name = "HOST[:PORT]")]
+    server: Option<Endpoint>,
     /// Data directory of a dev cluster [default: the cluster of this master].
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -42,7 +47,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let issued = authority.issue(&spec)?;
     let contents = Contents {
         cluster: "trireme".to_owned(),
-        servers: client::kubeconfig::load(&target.kubeconfig)?.servers,
+        servers: servers(&target, args.server).await?,
         user,
         ca_pem: read("ca.crt")?,
         identity: Some((issued.cert_pem, issued.key_pem)),
@@ -50,6 +55,32 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     };
     terminal::line(contents.to_yaml().trim_end());
     Ok(())
+}
+
+/// URLs for the contexts: first those that outlive a master, then each master.
+async fn servers(
+    target: &target_cluster::TargetCluster,
+    given: Option<Endpoint>,
+) -> Result<Vec<url::Url>> {
+    let client = client::Client::from_kubeconfig(&target.kubeconfig)?;
+    let settings = match tokio::time::timeout(health::TIMEOUT, stored::read(&client)).await {
+        Ok(Ok(settings)) => settings,
+        _ => stored::load(stdx::file::parent(&target.kubeconfig)),
+    };
+    let own =
+        client::kubeconfig::load(&target.kubeconfig)?.servers.first().map(ToString::to_string);
+    // A dev cluster has its own load balancer.
+    let first =
+        given.map(|endpoint| endpoint.url()).or(own.clone().filter(|_| target.nodes.is_some()));
+    let shared = first.into_iter().chain(settings.endpoints().map(|endpoint| endpoint.url()));
+    let mut servers = Vec::new();
+    for url in shared.chain(own).chain(target.masters.iter().map(|master| master.api_url.clone())) {
+        let url = url.parse()?;
+        if !servers.contains(&url) {
+            servers.push(url);
+        }
+    }
+    Ok(servers)
 }
 
 /// Content of a kubeconfig.

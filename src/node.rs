@@ -4,6 +4,7 @@
 mod announcer;
 pub(crate) mod certificates;
 mod cloud_provider;
+mod components;
 pub(crate) mod container_runtime;
 mod logs;
 mod network_policy;
@@ -144,6 +145,8 @@ pub(crate) struct Args {
     shutdown: shutdown::ShutdownArgs,
     #[command(flatten)]
     service_proxy: crate::proxy::flags::ProxyArgs,
+    #[command(flatten)]
+    components: components::ComponentArgs,
     /// Run all simulated nodes of the dev cluster in this directory.
     #[arg(long, hide = true, value_name = "DIR")]
     fleet: Option<PathBuf>,
@@ -155,6 +158,11 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 const RESOLVED_CONF: &str = "/run/systemd/resolve/resolv.conf";
 
 impl Args {
+    fn name(&self) -> Result<String> {
+        let host = nix::unistd::gethostname().context("reading the host name")?;
+        Ok(self.name.clone().unwrap_or_else(|| host.to_string_lossy().into()))
+    }
+
     /// The node's IP addresses; loopback on a machine without a network.
     fn addresses(&self) -> PerFamily<IpAddr> {
         let server = || {
@@ -193,6 +201,15 @@ impl Args {
 
 /// Runs until SIGINT, SIGTERM or a failure.
 pub(crate) async fn run(args: Args) -> Result<()> {
+    let name = args.name()?;
+    if args.components.only_proxy {
+        let own = certificate_settings(&args, &name).proxy_kubeconfig;
+        return components::run_proxy(
+            proxy_config(&args, &name),
+            own.as_ref().unwrap_or(&args.kubeconfig),
+        )
+        .await;
+    }
     let shutdown = Shutdown::new();
     let mut tasks = Vec::new();
     // One listener for the whole run: a signal between two would be lost.
@@ -200,13 +217,6 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     match &args.fleet {
         Some(dir) => fleet(&args, dir, &shutdown, &mut tasks)?,
         None => {
-            let name = match &args.name {
-                Some(name) => name.clone(),
-                None => nix::unistd::gethostname()
-                    .context("reading the host name")?
-                    .to_string_lossy()
-                    .into(),
-            };
             args.network.check(&args.container_runtime.runtime)?;
             crate::process_setup::protect_from_oom_killer();
             close_to_other_users(&args.root_dir)?;
@@ -232,6 +242,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
                 true => Some(Arc::new(Ports(ports.clone()))),
                 false => None,
             };
+            if real {
+                args.components.start(args.network.has_service_proxy, &shutdown)?;
+            }
             start_agent(&args, &name, (peers, host_ports), &shutdown, &mut tasks)?;
             if real {
                 let (ip, root) = (args.addresses().primary(), &args.root_dir);
@@ -320,6 +333,7 @@ fn start_agent(
     args.registration.apply(&mut config)?;
     args.cloud.apply(&mut config);
     config.seccomp_default = args.oci.seccomp_default;
+    config.fault_orders = crate::faults::orders::of_agent(&args.kubeconfig, shutdown);
     config.max_pods = args.max_pods;
     config.resources = args.resources.config((!simulated).then(|| args.cgroup_parent.clone()))?;
     let manifests = args.pod_manifest_path.clone();
@@ -373,6 +387,16 @@ impl agent::HostPorts for Ports {
     }
 }
 
+fn proxy_config(args: &Args, name: &str) -> proxy::Config {
+    args.service_proxy.apply(proxy::Config {
+        service_cidr: Some(args.service_cluster_ip_range),
+        state_file: Some(args.root_dir.join("proxy-rules.json")),
+        services: args.network.has_service_proxy && !args.components.static_pods,
+        pod_network: args.network.carries_pod_traffic(),
+        ..proxy::Config::new(name, args.addresses(), args.cluster_cidr)
+    })
+}
+
 /// Starts the service proxy.
 fn proxy(
     args: &Args,
@@ -380,13 +404,7 @@ fn proxy(
     (informers, ports): (Informers, proxy::HostPorts),
     shutdown: &Shutdown,
 ) -> JoinHandle<Result<()>> {
-    let config = args.service_proxy.apply(proxy::Config {
-        service_cidr: Some(args.service_cluster_ip_range),
-        state_file: Some(args.root_dir.join("proxy-rules.json")),
-        services: args.network.has_service_proxy,
-        pod_network: args.network.carries_pod_traffic(),
-        ..proxy::Config::new(name, args.addresses(), args.cluster_cidr)
-    });
+    let config = proxy_config(args, name);
     let shutdown = shutdown.clone();
     stdx::task::spawn("proxy", async move {
         proxy::run(config, informers, ports, shutdown).await.context("service proxy stopped")

@@ -2,19 +2,21 @@
 //! everywhere and work while they hold their leader Lease.
 
 mod certificates;
+mod elected;
 mod manifests;
+mod only;
 
 use anyhow::{Context, Result, bail};
-use client::{Client, Informers, election};
+use client::Client;
 use std::{sync::Arc, time::Duration};
 use stdx::Shutdown;
 use tokio::task::JoinHandle;
 
+use self::elected::Elected;
 use crate::apiserver::feature_gates;
 use crate::apiserver::flags::ApiFlags;
 use crate::apiserver::other_flags::OtherFlags;
-use crate::cloud_controller_manager::{self, CloudFlags};
-use crate::controllers::Configuration;
+use crate::cloud_controller_manager::CloudFlags;
 use crate::elected_flags::ElectedFlags;
 use crate::store::{StoreFlags, serve_store};
 
@@ -39,6 +41,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     elected: ElectedFlags,
     #[command(flatten)]
+    ports: elected::ElectedPorts,
+    #[command(flatten)]
     other: OtherFlags,
     /// Comma-separated components to run.
     #[arg(
@@ -48,10 +52,32 @@ pub(crate) struct Args {
         default_value = "store,apiserver,controllers,scheduler,cloud-controller-manager"
     )]
     components: Vec<String>,
+    /// KubeSchedulerConfiguration of this master, reloaded when it changes [default: the ConfigMap kube-system/trireme-scheduler].
+    #[arg(long, value_name = "FILE")]
+    scheduler_config: Option<std::path::PathBuf>,
+    #[command(flatten)]
+    pod: only::PodFlags,
     #[command(flatten)]
     manifests: manifests::ManifestFlags,
     #[command(flatten)]
     cloud: CloudFlags,
+}
+
+impl Args {
+    fn start_backups(&self, store: &store::Handle) {
+        let data_dir = self.store.data_dir.as_deref().unwrap_or(DATA_DIR.as_ref());
+        crate::backup::service::start(
+            store,
+            &self.store.name,
+            data_dir,
+            &self.api.cert_dir,
+            self.api.encryption.config().file,
+        );
+    }
+
+    fn wants(&self, component: &str) -> bool {
+        self.components.iter().any(|one| one == component)
+    }
 }
 
 /// Runs until SIGINT, SIGTERM or a failure of the store.
@@ -60,38 +86,24 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     if let Some(unknown) = args.components.iter().find(|name| !COMPONENTS.contains(&&***name)) {
         bail!("unknown component {unknown:?}; available: {}", COMPONENTS.join(", "));
     }
-    let wants = |name: &str| args.components.iter().any(|component| component == name);
-    if !wants("store") || !wants("apiserver") {
+    if !args.wants("store") || !args.wants("apiserver") {
         bail!(
             "--components must include store and apiserver; the others have their own commands: trireme --help"
         );
     }
+    if let Some(component) = args.pod.only {
+        return Box::pin(only::run(&args, component)).await;
+    }
     let cloud = args.cloud.config(args.elected.cluster_cidr)?;
     crate::process_setup::protect_from_oom_killer();
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
-    let elected = Shutdown::new();
-    let mut tasks = Vec::new();
-    // Shared, so that each Pod is in memory once.
-    let informers = Informers::new(replica.controllers_client(), elected.clone());
-    if wants("controllers") {
-        let mut flags = args.elected.with_signing_authority(&args.api.cert_dir);
-        flags.external_cloud_provider = args.cloud.provider.is_external();
-        let (name, services) = (&args.store.name, args.api.service_cluster_ip_range);
-        let config = crate::controllers::configuration(flags, name, &args.api.ca_file(), services)?;
-        tasks.push(replica.controllers(config, informers.clone(), elected.clone()));
-        let data_dir = args.store.data_dir.as_deref().unwrap_or(DATA_DIR.as_ref());
-        let client = replica.client("system:trireme-manifests", &["system:masters"]);
-        tasks.push(args.manifests.start(data_dir, name, client, elected.clone()));
-    }
-    if let Some(config) = cloud.filter(|_| wants("cloud-controller-manager")) {
-        let election = election::Config::new(&config.lease, &args.store.name);
-        let running =
-            cloud_controller_manager::elect(config, election, informers.clone(), elected.clone());
-        tasks.push(stdx::task::spawn("cloud-controller-manager", running));
-    }
-    if wants("scheduler") {
-        tasks.push(replica.scheduler(&args.store.name, informers, elected.clone()));
-    }
+    args.start_backups(&replica.store);
+    // The controllers need the combined permissions of many ServiceAccounts.
+    let client = replica.client("system:kube-controller-manager", &["system:masters"]);
+    let mut elected = Elected::new(&args, &replica.server.config, client);
+    elected.start_controllers(replica.client("system:trireme-manifests", &["system:masters"]))?;
+    elected.start_cloud(cloud);
+    elected.start_scheduler(replica.client("system:kube-scheduler", &[]))?;
     crate::process_setup::notify_ready();
     let failed = tokio::select! {
         closed = replica.store.closed() => Some(closed),
@@ -101,10 +113,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         return closed.context("store stopped");
     }
     // Shutdown order: release leader Leases, finish open requests, transfer Raft leadership.
-    elected.trigger();
-    for task in tasks {
-        let _ = task.await;
-    }
+    elected.stop().await;
     replica.stop().await
 }
 
@@ -114,6 +123,7 @@ pub(crate) struct Replica {
     server: Arc<server::Server>,
     store_stop: Shutdown,
     server_stop: Shutdown,
+    address: crate::api_address::tasks::Handle,
     serving: JoinHandle<()>,
 }
 
@@ -135,12 +145,14 @@ impl Replica {
         let config = store_config(&flags, compaction_interval)?;
         let clients = store::Serving::from(&config);
         let api_config = api.config(&flags.name)?;
+        crate::certificate_metrics::report_master(&api.cert_dir, &api_config, &server_stop);
         let store = store::start(config, store_stop.clone()).await?;
         let serving = serve_store(clients, &store, &store_stop).await?;
         let storage = Arc::new(server::storage::embedded::Embedded::new(store.clone()));
         let server = server::Server::start(api_config, storage, server_stop.clone()).await?;
-        api.publish_names(&server, Some(store.clone()));
-        Ok(Self { store, server, store_stop, server_stop, serving })
+        let address = api.start_tasks(&server, Some(store.clone()));
+        crate::faults::api::serve(&server, &api.cert_dir);
+        Ok(Self { store, server, store_stop, server_stop, address, serving })
     }
 
     /// Client of this process's API server that authenticates as `user`.
@@ -148,60 +160,9 @@ impl Replica {
         Client::local(self.server.local(user, groups), user.rsplit(':').next().unwrap_or(user))
     }
 
-    /// The controllers need the combined permissions of many ServiceAccounts.
-    fn controllers_client(&self) -> Client {
-        self.client("system:kube-controller-manager", &["system:masters"])
-    }
-
-    /// Starts the controllers, which work while they hold the leader Lease.
-    fn controllers(
-        &self,
-        config: Arc<Configuration>,
-        informers: Informers,
-        shutdown: Shutdown,
-    ) -> JoinHandle<()> {
-        let client = self.controllers_client();
-        controllers::start_informers(&informers);
-        let instance = config.get().instance.clone();
-        let election = election::Config::new("kube-controller-manager", &instance);
-        stdx::task::spawn("controllers", async move {
-            election::run(election, client, shutdown, move |term| {
-                crate::controllers::lead(config.clone(), informers.clone(), term)
-            })
-            .await;
-        })
-    }
-
-    /// Starts the scheduler, which works while it holds the leader Lease.
-    fn scheduler(
-        &self,
-        instance: &str,
-        informers: Informers,
-        shutdown: Shutdown,
-    ) -> JoinHandle<()> {
-        let client = self.client("system:kube-scheduler", &[]);
-        scheduler::start_informers(&informers);
-        let config = scheduler::Config {
-            instance: format!("default-scheduler-{instance}"),
-            ..scheduler::Config::default()
-        };
-        let election = election::Config::new("kube-scheduler", instance);
-        stdx::task::spawn("scheduler", async move {
-            election::run(election, client, shutdown, move |term| {
-                let (config, informers) = (config.clone(), informers.clone());
-                async move {
-                    let ran = scheduler::run(config, term.client, informers, term.shutdown).await;
-                    if let Err(error) = ran {
-                        tracing::error!(error = stdx::chain(&error), "scheduler stopped");
-                    }
-                }
-            })
-            .await;
-        })
-    }
-
     /// Stops both: the API server finishes open requests, the store transfers leadership.
     pub(crate) async fn stop(self) -> Result<()> {
+        self.address.release().await;
         withdraw(&self.server).await;
         self.server_stop.trigger();
         self.server.closed().await;

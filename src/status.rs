@@ -1,5 +1,7 @@
 //! `trireme status`: state of members, nodes and leaders, as reported by each member.
 
+mod backups;
+pub(crate) mod masters;
 mod verdict;
 
 use anyhow::{Context, Result, ensure};
@@ -57,6 +59,8 @@ pub(crate) struct Report {
     nodes: Vec<NodeRow>,
     /// Component → identity of its leader; `null` without a leader or if no API server responds.
     leaders: BTreeMap<&'static str, Option<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    api_address: Option<crate::api_address::Status>,
 }
 
 /// A member of the store.
@@ -83,6 +87,7 @@ struct MemberRow {
     client_url: String,
     #[serde(flatten)]
     store: StoreRow,
+    backup: Option<backups::BackupRow>,
 }
 
 /// State of a member's database; `null` values if it does not respond.
@@ -235,7 +240,10 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
         let lease = in_time(client.get::<Lease>("kube-system", name)).await.ok();
         (name, lease.map(|lease| lease.spec?.holder_identity.filter(|holder| !holder.is_empty())))
     }));
-    let (list, leaders) = tokio::join!(in_time(client.list::<Node>("", &options)), leaders);
+    let address = tokio::time::timeout(health::TIMEOUT, crate::api_address::status(client));
+    let (list, leaders, address) =
+        tokio::join!(in_time(client.list::<Node>("", &options)), leaders, address);
+    let api_address = address.ok().and_then(Result::ok).flatten();
     let list_error = list.as_ref().err().map(|error| stdx::chain(error));
     let found: BTreeMap<String, bool> = list
         .into_iter()
@@ -261,11 +269,12 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
         target.nodes.is_some(),
     );
     let leaders = leaders.into_iter().map(|(name, lease)| (name, lease.flatten())).collect();
-    Ok(Report { verdict, members, nodes, leaders })
+    Ok(Report { verdict, members, nodes, api_address, leaders })
 }
 
 fn member(master: &Master, response: Option<(StatusResponse, String)>) -> MemberRow {
     let store = response.as_ref().map(|(status, metrics)| StoreRow::new(status, metrics));
+    let backup = response.as_ref().and_then(|(_, metrics)| backups::BackupRow::of(metrics));
     let response = response.map(|(status, _)| status);
     let process = master.process.unwrap_or_default();
     let header = response.as_ref().and_then(|response| response.header.as_ref());
@@ -291,6 +300,7 @@ fn member(master: &Master, response: Option<(StatusResponse, String)>) -> Member
         api_url: master.api_url.clone(),
         client_url: master.client_url.clone(),
         store: store.unwrap_or_default(),
+        backup,
     }
 }
 
@@ -408,6 +418,10 @@ fn table(report: &Report) {
         ));
     }
     terminal::line("");
+    report.api_address.iter().for_each(terminal::line);
+    for row in &report.members {
+        row.backup.iter().for_each(|backup| backup.print(&row.name));
+    }
     for (name, holder) in &report.leaders {
         terminal::line(format!("leader of {name}: {}", holder.as_deref().unwrap_or("none")));
     }

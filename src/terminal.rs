@@ -82,6 +82,11 @@ impl Steps {
     }
 }
 
+/// Formats the time since a moment, as kubectl does.
+pub(crate) fn age(since: jiff::Timestamp) -> String {
+    api::table::human_duration(jiff::Timestamp::now().duration_since(since).as_secs().max(0))
+}
+
 /// Formats a duration.
 pub(crate) fn short(time: Duration) -> String {
     if time < Duration::from_secs(1) {

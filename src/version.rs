@@ -17,6 +17,20 @@ pub(crate) fn text() -> &'static str {
     &TEXT
 }
 
+/// Registers `kubernetes_build_info`, which every upstream component has.
+pub(crate) fn register_metric() {
+    let mut numbers = api::KUBERNETES_VERSION.trim_start_matches('v').split('.');
+    let (major, minor) = numbers.next().zip(numbers.next()).unwrap_or_default();
+    let labels = ["git_commit", "git_version", "major", "minor"];
+    stdx::metrics::gauges(
+        "kubernetes_build_info",
+        "Version of the API and commit; the value is always 1.",
+        &labels,
+    )
+    .with_label_values(&[COMMIT, api::KUBERNETES_VERSION, major, minor])
+    .set(1);
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -1,6 +1,7 @@
 //! `trireme why`: explains a decision of the cluster. Each kind of question has a module.
 
 mod connection;
+mod pending;
 
 use anyhow::{Context, Result};
 use client::Client;
@@ -10,17 +11,19 @@ use crate::machine::files;
 use crate::target_cluster;
 use crate::terminal::Output;
 
-/// Explain whether network policies allow a connection, and which of them decide.
+/// Explain why a Pod gets no node, or whether network policies allow a connection.
 ///
-/// Example:  trireme why --from shop/web --to shop/db:5432
+/// Examples:  trireme why web-0;  trireme why deployment/web;  trireme why -f job.yaml;  trireme why --from shop/web --to shop/db:5432
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    connection: connection::Question,
+    subject: pending::Subject,
+    #[command(flatten)]
+    connection: Option<connection::Question>,
     /// Namespace of Pods that are given without one [default: that of the kubeconfig's context].
     #[arg(long, short)]
     namespace: Option<String>,
-    /// Kubeconfig of a user that may read Pods, namespaces and policies [default: admin.conf on a master].
+    /// Kubeconfig of a user that may read Pods, nodes, volumes, workloads and policies [default: admin.conf on a master].
     #[arg(long, env = "KUBECONFIG", value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// Data directory of a dev cluster, in place of a kubeconfig.
@@ -39,7 +42,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let client = Client::from_kubeconfig(&kubeconfig)
         .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
     let namespace = args.namespace.or_else(|| context_namespace(&kubeconfig));
-    args.connection.answer(&client, namespace.as_deref().unwrap_or("default"), args.output).await
+    let namespace = namespace.as_deref().unwrap_or("default");
+    match &args.connection {
+        Some(connection) => connection.answer(&client, namespace, args.output).await,
+        None => Box::pin(args.subject.answer(&client, namespace, args.output)).await,
+    }
 }
 
 fn context_namespace(kubeconfig: &std::path::Path) -> Option<String> {

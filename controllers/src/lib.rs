@@ -38,6 +38,8 @@ mod network;
 mod node;
 mod policy;
 mod rbac;
+mod resource;
+mod scheduling;
 mod storage;
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::{
     error::Error,
     gc, network, node,
     pause::with_pause,
-    policy, rbac, storage,
+    policy, rbac, resource, storage,
     watch::Watch,
 };
 use client::{Client, Informers, queue::Queue};
@@ -57,6 +57,7 @@ pub const CONTROLLERS: &[&Controller] = &[
     &core::persistentvolumeclaim_protection::DEF,
     &core::persistentvolume_protection::DEF,
     &storage::volumeattributesclass_protection::DEF,
+    &crate::scheduling::podgroup_protection::DEF,
     &core::resourcequota::DEF,
     &node::ipam::DEF,
     &node::lifecycle::DEF,
@@ -69,6 +70,8 @@ pub const CONTROLLERS: &[&Controller] = &[
     &storage::ephemeral_volume::DEF,
     &storage::local_provisioner::DEF,
     &storage::storage_version_migrator::DEF,
+    &resource::resourceclaim::DEF,
+    &resource::device_taint_eviction::DEF,
     &policy::disruption::DEF,
     &policy::validatingadmissionpolicy_status::DEF,
     &rbac::clusterrole_aggregation::DEF,
@@ -178,13 +181,41 @@ fn account(client: &Client, name: &str) -> Client {
     client.acting_as(&format!("system:serviceaccount:kube-system:{name}"))
 }
 
+/// Label of a controller's queue in `workqueue_*`. Upstream's follow no rule.
+fn queue_name(controller: &str) -> String {
+    let name = match controller.trim_end_matches("-controller") {
+        "bootstrap-signer" => "bootstrap_signer_queue",
+        "certificatesigningrequest-approving" | "certificatesigningrequest-signing" => {
+            "certificate"
+        }
+        "clusterrole-aggregation" => "ClusterRoleAggregator",
+        "endpoints" => "endpoint",
+        "endpointslice" => "endpoint_slice",
+        "endpointslice-mirroring" => "endpoint_slice_mirroring",
+        "persistentvolume-expander" => "volume_expand",
+        "persistentvolume-protection" => "pvprotection",
+        "persistentvolumeclaim-protection" => "pvcprotection",
+        "replicationcontroller" => "replicationmanager",
+        "resourcequota" => "resourcequota_primary",
+        "root-ca-certificate-publisher" => "root_ca_cert_publisher",
+        "ttl" => "ttlcontroller",
+        "ttl-after-finished" => "ttl_jobs_to_delete",
+        "volumeattributesclass-protection" => "vacprotection",
+        other => other,
+    };
+    name.replace('-', "_")
+}
+
 async fn start(
     controller: &'static Controller,
     ctx: Arc<Ctx>,
     informers: Informers,
     shutdown: Shutdown,
 ) -> Result<(), Error> {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(match controller.mode {
+        Mode::Reconciler { .. } => Queue::default().named(&queue_name(controller.name)),
+        Mode::Loop { .. } => Queue::default(),
+    });
     let mut watch = match controller.mode {
         Mode::Reconciler { .. } => Watch::queueing(&ctx, &informers, &queue, &shutdown),
         Mode::Loop { .. } => Watch::informers_only(&informers),

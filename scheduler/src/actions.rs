@@ -2,164 +2,235 @@
 //! evictions of preemption, and their events.
 
 use crate::{
-    config::Config,
+    framework::{Handle, Reserved, Stage},
+    gang::{binding, cycle::Decision, groups::Groups, placement::Member},
+    metrics::{self, METRICS},
     pod_info::PodInfo,
     state::{Outcome, Shared},
-    volumes::{Plan, SELECTED_NODE, Volumes, is_bound, is_given_up},
 };
 use api::meta::now_rfc3339;
 use client::{Client, DeleteOptions, Patch, events, pod::condition_patch};
-use k8s_openapi::api::core::v1::{
-    ObjectReference, PersistentVolume, PersistentVolumeClaim, Pod, PodCondition,
-};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::scheduling::v1beta1::PodGroup;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 use tokio::time::Instant;
 
 /// Message of the `DisruptionTarget` condition of preempted Pods.
 const PREEMPTION_MESSAGE: &str = "preempting to accommodate a higher priority pod";
 
-/// Time for the claims of a Pod to be bound.
-const VOLUME_BINDING_TIMEOUT: Duration = Duration::from_secs(600);
-const CLAIM_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Annotation of volumes that a controller, not a user, has reserved for a claim.
-const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+/// Requests for the members or victims of one gang that are sent at the same time.
+const GANG_CONCURRENCY: usize = 32;
 
 pub(crate) struct Actions {
-    scheduler_name: String,
-    client: Client,
-    recorder: events::Recorder,
-    shared: Arc<Shared>,
-    volumes: Arc<dyn Volumes>,
+    instance: String,
+    pub(crate) client: Client,
+    /// By profile, whose name is the source of its events.
+    recorders: Mutex<HashMap<String, events::Recorder>>,
+    pub(crate) shared: Arc<Shared>,
+    handle: Handle,
 }
 
 impl Actions {
-    pub(crate) fn new(
-        config: &Config,
-        client: Client,
-        shared: Arc<Shared>,
-        volumes: Arc<dyn Volumes>,
-    ) -> Self {
-        let name = &config.scheduler_name;
-        let recorder = events::Recorder::new(client.clone(), name, &config.instance);
-        Self { scheduler_name: name.clone(), client, recorder, shared, volumes }
+    pub(crate) fn new(instance: &str, handle: Handle, shared: Arc<Shared>) -> Self {
+        let client = handle.client.clone();
+        Self { instance: instance.to_owned(), client, recorders: Mutex::default(), shared, handle }
     }
 
     /// Writes an outcome. Errors end here: the Pod is scheduled again.
     pub(crate) async fn perform(&self, outcome: Outcome) {
         match outcome {
-            Outcome::Bind { info, node, volumes } => {
-                let bound = self.bind_volumes(&info, &node, &volumes).await;
-                self.shared.state.lock().release_volumes(&volumes);
-                match bound {
-                    Ok(()) => self.bind(&info, &node).await,
-                    Err(why) => self.volume_binding_failed(&info, &node, &why).await,
-                }
+            Outcome::Bind { info, node, reserved } => {
+                self.binding_cycle(&info, &node, &reserved).await
             }
-            Outcome::Unschedulable { info, message, nominated, victims, displaced } => {
+            Outcome::Unschedulable { info, message, nominated, victims, displaced, write } => {
                 let event = events::Type::Warning;
                 self.record(&info, event, "FailedScheduling", &message, "Scheduling");
                 self.mark_unschedulable(&info, &message, nominated.as_deref()).await;
                 for one in displaced {
                     self.patch_status(&one, json!({"nominatedNodeName": null})).await;
                 }
-                for victim in victims {
-                    self.preempt(&info, &victim, nominated.as_deref().unwrap_or_default()).await;
+                self.evict(&info, &victims, nominated.as_deref()).await;
+                if let Some(write) = write {
+                    (write.run)(self.handle.of(write.plugin)).await;
                 }
+            }
+            Outcome::Gang { info, decision: Decision::Bind { group, members } } => {
+                Box::pin(self.bind_gang(&info, &group, &members)).await
+            }
+            Outcome::Gang { info, decision: Decision::Wait { victims, displaced, writes } } => {
+                for one in displaced {
+                    self.patch_status(&one, json!({"nominatedNodeName": null})).await;
+                }
+                self.evict(&info, &victims, None).await;
+                for write in writes {
+                    (write.run)(self.handle.of(write.plugin)).await;
+                }
+            }
+            Outcome::Consult { info, consultation } => {
+                let answers = consultation.run().await;
+                self.shared.state.lock().consulted(&info, answers);
             }
         }
     }
 
-    /// Binds a Pod, and takes the decision back if the API server rejects it.
-    async fn bind(&self, info: &Arc<PodInfo>, node: &str) {
-        let path = format!("/api/v1/namespaces/{}/pods/{}/binding", info.namespace, info.name);
-        let body = json!({
-            "apiVersion": "v1",
-            "kind": "Binding",
-            "metadata": {"name": info.name, "namespace": info.namespace, "uid": info.uid},
-            "target": {"apiVersion": "v1", "kind": "Node", "name": node},
-        });
-        match self.client.request(http::Method::POST, &path, Some(&body)).await {
-            Ok(_) => {
-                self.shared.state.lock().binding_succeeded(&info.uid);
-                let note = format!("Successfully assigned {} to {node}", info.key());
-                self.record(info, events::Type::Normal, "Scheduled", &note, "Binding");
-                tracing::debug!(node, "Pod bound");
-            }
-            Err(error) => {
-                let retry = !error.is_not_found();
-                self.shared.state.lock().binding_failed(info, retry, Instant::now());
-                self.shared.changed.notify_one();
-                if retry {
-                    tracing::warn!(node, error = stdx::chain(&error), "binding rejected");
+    async fn binding_cycle(&self, info: &Arc<PodInfo>, node: &str, reserved: &Reserved) {
+        let error = match self.pre_bind(info, node, reserved).await {
+            Err(error) => Some(error),
+            Ok(()) => match self.bind(info, node).await {
+                Ok(()) => return self.bound(info, node, reserved),
+                Err(error) if error.is_not_found() => None,
+                Err(error) => Some(format!("Binding rejected: {}", stdx::chain(&error))),
+            },
+        };
+        if let Some(error) = &error {
+            tracing::warn!(node, error, "Pod not bound");
+        }
+        self.not_bound(info, reserved, error.as_deref()).await;
+    }
+
+    /// The binding cycle of a gang.
+    async fn bind_gang(&self, stand_in: &Arc<PodInfo>, group: &PodGroup, members: &[Member]) {
+        let results = match self.bind_together(group, members).await {
+            Ok(()) => vec![Ok(()); members.len()],
+            Err(binding::Error::Rejected(error)) => vec![Err(error); members.len()],
+            Err(binding::Error::Unsupported(cause)) => {
+                let note = format!("Binding {} Pods one by one: {cause}", members.len());
+                self.recorder(stand_in).about(
+                    group,
+                    events::Type::Warning,
+                    "BindingNotAtomic",
+                    &note,
+                    "Binding",
+                );
+                let mut results = Vec::new();
+                for chunk in members.chunks(GANG_CONCURRENCY) {
+                    results.extend(
+                        join_all(chunk.iter().map(|one| self.bind(&one.info, &one.node))).await,
+                    );
                 }
+                let worded =
+                    |error: client::Error| format!("Binding rejected: {}", stdx::chain(&error));
+                results.into_iter().map(|result| result.map_err(worded)).collect()
             }
+        };
+        for (one, result) in members.iter().zip(&results) {
+            match result {
+                Ok(()) => self.bound(&one.info, &one.node, &one.reserved),
+                Err(error) => self.not_bound(&one.info, &one.reserved, Some(error)).await,
+            }
+        }
+        let mut state = self.shared.state.lock();
+        if let Some(error) = results.into_iter().find_map(Result::err) {
+            tracing::warn!(group = stand_in.uid, error, "gang not bound");
+            state.binding_failed(stand_in, true, Instant::now());
+        } else {
+            state.binding_succeeded(&stand_in.uid);
+            // It may have lost a member meanwhile.
+            state.cluster.data.get_mut::<Groups>().touch(&stand_in.uid);
+        }
+        self.shared.changed.notify_one();
+    }
+
+    async fn bind_together(
+        &self,
+        group: &PodGroup,
+        members: &[Member],
+    ) -> Result<(), binding::Error> {
+        for chunk in members.chunks(GANG_CONCURRENCY) {
+            let results = join_all(
+                chunk.iter().map(|one| self.pre_bind(&one.info, &one.node, &one.reserved)),
+            )
+            .await;
+            results.into_iter().collect::<Result<(), _>>().map_err(binding::Error::Rejected)?;
+        }
+        let profiles = self.shared.state.lock().cluster.profiles.clone();
+        let binder = profiles.extenders.iter().find(|one| !one.settings.bind_verb.is_empty());
+        if binder.is_some_and(|binder| members.iter().any(|one| binder.is_interested_in(&one.info)))
+        {
+            return Err(binding::Error::Unsupported("an extender binds them".into()));
+        }
+        binding::bind(&self.client, group, members).await
+    }
+
+    async fn evict(&self, preemptor: &PodInfo, victims: &[Arc<PodInfo>], nominated: Option<&str>) {
+        for chunk in victims.chunks(GANG_CONCURRENCY) {
+            join_all(chunk.iter().map(|one| {
+                self.preempt(preemptor, one, nominated.or(one.node_name()).unwrap_or_default())
+            }))
+            .await;
         }
     }
 
-    /// Binds the claims that wait for the Pod's node, and waits until they are bound.
-    async fn bind_volumes(&self, info: &PodInfo, node: &str, plan: &Plan) -> Result<(), String> {
-        if plan.is_empty() {
-            return Ok(());
-        }
-        if !plan.provision.is_empty() {
-            // Provisioning takes a while: the nomination shows where the Pod will run.
+    /// Runs the PreBind stage.
+    pub(crate) async fn pre_bind(
+        &self,
+        info: &PodInfo,
+        node: &str,
+        reserved: &Reserved,
+    ) -> Result<(), String> {
+        if reserved.is_slow() {
             self.patch_status(info, json!({"nominatedNodeName": node})).await;
         }
-        for (volume, claim) in &plan.bind {
-            let written = self.client.update(&reserved(volume, claim)).await;
-            written.map_err(|error| stdx::chain(&error))?;
-        }
-        for claim in &plan.provision {
-            let meta = &claim.metadata;
-            let annotations = json!({SELECTED_NODE: node});
-            let patch = json!({"metadata": {
-                "resourceVersion": meta.resource_version, "annotations": annotations}});
-            let namespace = meta.namespace.as_deref().unwrap_or_default();
-            let name = meta.name.as_deref().unwrap_or_default();
-            let patched = self
-                .client
-                .patch::<PersistentVolumeClaim>(namespace, name, Patch::Merge(patch))
-                .await;
-            patched.map_err(|error| stdx::chain(&error))?;
-        }
-        self.wait_until_bound(plan, node).await
-    }
-
-    /// Waits until all claims of a plan are bound; `Err` if that can't happen any more or takes too
-    /// long.
-    async fn wait_until_bound(&self, plan: &Plan, node: &str) -> Result<(), String> {
-        let end = Instant::now() + VOLUME_BINDING_TIMEOUT;
-        for claim in plan.claims() {
-            let namespace = claim.metadata.namespace.as_deref().unwrap_or_default();
-            let name = claim.metadata.name.as_deref().unwrap_or_default();
-            let is_provisioned = plan.provision.iter().any(|one| Arc::ptr_eq(one, claim));
-            loop {
-                let now = self.volumes.claim(namespace, name);
-                let now = now.ok_or_else(|| format!("claim {namespace}/{name} is gone"))?;
-                if is_bound(&now) {
-                    break;
-                }
-                if is_provisioned && is_given_up(claim, &now, node) {
-                    return Err(format!("no volume could be made for {namespace}/{name}"));
-                }
-                if Instant::now() > end {
-                    return Err(format!("claim {namespace}/{name} was not bound in time"));
-                }
-                tokio::time::sleep(CLAIM_POLL_INTERVAL).await;
-            }
+        for (plugin, reservation) in &reserved.0 {
+            let begin = Instant::now();
+            let result = reservation.pre_bind(&self.handle.of(plugin), info, node).await;
+            METRICS.stage("PreBind", metrics::status(&result), info, begin);
+            result.map_err(|why| format!("running PreBind plugin {plugin:?}: {why}"))?;
         }
         Ok(())
     }
 
-    /// Queues a Pod again whose claims could not be bound.
-    async fn volume_binding_failed(&self, info: &Arc<PodInfo>, node: &str, why: &str) {
-        tracing::warn!(node, error = why, "volumes of the Pod not bound");
-        self.shared.state.lock().binding_failed(info, true, Instant::now());
+    async fn bind(&self, info: &PodInfo, node: &str) -> Result<(), client::Error> {
+        let profiles = self.shared.state.lock().cluster.profiles.clone();
+        let binding = profiles
+            .of(info)
+            .at(Stage::Bind)
+            .find_map(|one| one.plugin.bind(&self.handle, info, node));
+        let begin = Instant::now();
+        let result =
+            binding.ok_or_else(|| client::Error::Config("no plugin binds the Pod".into()))?.await;
+        METRICS.stage("Bind", metrics::status(&result), info, begin);
+        result
+    }
+
+    /// Ends the binding cycle of a Pod that is bound.
+    pub(crate) fn bound(&self, info: &PodInfo, node: &str, reserved: &Reserved) {
+        {
+            let mut state = self.shared.state.lock();
+            reserved.release(&mut state.cluster.data, true);
+            state.binding_succeeded(&info.uid);
+        }
+        let note = format!("Successfully assigned {} to {node}", info.key());
+        self.record(info, events::Type::Normal, "Scheduled", &note, "Binding");
+        tracing::debug!(node, "Pod bound");
+    }
+
+    /// Takes a decision back, and queues the Pod again after an error. Without one the Pod is gone.
+    pub(crate) async fn not_bound(
+        &self,
+        info: &Arc<PodInfo>,
+        reserved: &Reserved,
+        error: Option<&str>,
+    ) {
+        for (plugin, reservation) in reserved.0.iter().rev() {
+            let handle = self.handle.of(plugin);
+            reservation.undo(&handle, info).await;
+            handle.update(|data| {
+                reservation.release(data, false);
+                true
+            });
+        }
+        if reserved.is_slow() {
+            self.patch_status(info, json!({"nominatedNodeName": null})).await;
+        }
+        self.shared.state.lock().binding_failed(info, error.is_some(), Instant::now());
         self.shared.changed.notify_one();
-        let note = format!("running PreBind plugin \"VolumeBinding\": binding volumes: {why}");
-        self.record(info, events::Type::Warning, "FailedScheduling", &note, "Scheduling");
-        self.patch_status(info, json!({"nominatedNodeName": null})).await;
+        if let Some(error) = error {
+            self.record(info, events::Type::Warning, "FailedScheduling", error, "Scheduling");
+        }
     }
 
     /// Writes the condition with the message, unless the Pod has it already.
@@ -187,7 +258,7 @@ impl Actions {
             "type": "DisruptionTarget",
             "status": "True",
             "reason": "PreemptionByScheduler",
-            "message": format!("{}: {PREEMPTION_MESSAGE}", self.scheduler_name),
+            "message": format!("{}: {PREEMPTION_MESSAGE}", preemptor.scheduler_name()),
             "observedGeneration": victim.pod.metadata.generation,
             "lastTransitionTime": now_rfc3339(),
         });
@@ -197,8 +268,15 @@ impl Actions {
         let deleted = self.client.delete::<Pod>(&victim.namespace, &victim.name, &options).await;
         match deleted {
             Ok(_) => {
-                let note = format!("Preempted by pod {} on node {node}", preemptor.uid);
-                self.record(victim, events::Type::Normal, "Preempted", &note, "Preempting");
+                let kind = if preemptor.is_stand_in() { "pod group" } else { "pod" };
+                let note = format!("Preempted by {kind} {} on node {node}", preemptor.uid);
+                self.recorder(preemptor).about(
+                    &*victim.pod,
+                    events::Type::Normal,
+                    "Preempted",
+                    &note,
+                    "Preempting",
+                );
             }
             Err(error) if error.is_not_found() => {}
             Err(error) => {
@@ -224,22 +302,27 @@ impl Actions {
         }
     }
 
-    fn record(&self, info: &PodInfo, kind: events::Type, reason: &str, note: &str, action: &str) {
-        let object = ObjectReference {
-            api_version: Some("v1".into()),
-            kind: Some("Pod".into()),
-            namespace: Some(info.namespace.clone()),
-            name: Some(info.name.clone()),
-            uid: Some(info.uid.clone()),
-            resource_version: info.pod.metadata.resource_version.clone(),
-            field_path: None,
-        };
-        self.recorder.event(object, kind, reason, note, action);
+    /// The recorder of a Pod's profile.
+    pub(crate) fn recorder(&self, info: &PodInfo) -> events::Recorder {
+        let name = info.scheduler_name();
+        let new = || events::Recorder::new(self.client.clone(), name, &self.instance);
+        self.recorders.lock().entry(name.to_owned()).or_insert_with(new).clone()
+    }
+
+    pub(crate) fn record(
+        &self,
+        info: &PodInfo,
+        kind: events::Type,
+        reason: &str,
+        note: &str,
+        action: &str,
+    ) {
+        self.recorder(info).about(&*info.pod, kind, reason, note, action);
     }
 }
 
 /// The `PodScheduled` condition to write; `None` if the Pod has it already.
-fn wanted_condition(pod: &Pod, message: &str) -> Option<Value> {
+pub(crate) fn wanted_condition(pod: &Pod, message: &str) -> Option<Value> {
     let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
     let current: Option<&PodCondition> =
         conditions.into_iter().flatten().find(|one| one.type_ == "PodScheduled");
@@ -263,22 +346,4 @@ fn wanted_condition(pod: &Pod, message: &str) -> Option<Value> {
         condition["lastTransitionTime"] = json!(now_rfc3339());
     }
     Some(condition)
-}
-
-/// The volume, reserved for a claim.
-fn reserved(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> PersistentVolume {
-    let mut volume = volume.clone();
-    let meta = &claim.metadata;
-    volume.spec.get_or_insert_default().claim_ref = Some(ObjectReference {
-        api_version: Some("v1".into()),
-        kind: Some("PersistentVolumeClaim".into()),
-        namespace: meta.namespace.clone(),
-        name: meta.name.clone(),
-        uid: meta.uid.clone(),
-        resource_version: meta.resource_version.clone(),
-        field_path: None,
-    });
-    let annotations = volume.metadata.annotations.get_or_insert_default();
-    annotations.insert(BOUND_BY_CONTROLLER.into(), "yes".into());
-    volume
 }

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use std::{collections::HashMap, sync::Arc};
 
 /// The node that a Pod is counted on.
-struct Placed {
+pub(crate) struct Placed {
     node: String,
     info: Arc<PodInfo>,
     /// The binding is not confirmed by the API server yet.
@@ -192,7 +192,17 @@ impl Cache {
         self.placed.insert(info.uid.clone(), Placed { node, info, assumed });
     }
 
-    fn take(&mut self, uid: &str) -> Option<Placed> {
+    /// Node and last version of a bound or assumed Pod.
+    pub(crate) fn placed(&self, uid: &str) -> Option<(&str, &Arc<PodInfo>)> {
+        self.placed.get(uid).map(|placed| (placed.node.as_str(), &placed.info))
+    }
+
+    /// Undoes [`Self::take`].
+    pub(crate) fn put_back(&mut self, placed: Placed) {
+        self.place(placed.node, placed.info, placed.assumed);
+    }
+
+    pub(crate) fn take(&mut self, uid: &str) -> Option<Placed> {
         let placed = self.placed.remove(uid)?;
         if let Some(at) = self.index.get(&placed.node).copied() {
             self.nodes[at].remove_pod(uid);

@@ -6,18 +6,19 @@
 use crate::{
     cache::Nominations,
     diagnosis::{FitError, NodeVerdict},
-    framework::{Filter, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Filter, Instance, PreFilter, Scorer, Snapshot, Stage, Verdict},
+    metrics::METRICS,
     node_info::NodeInfo,
-    plugins::PLUGINS,
     pod_info::PodInfo,
 };
 use rand::RngExt;
 use std::collections::HashSet;
+use tokio::time::Instant;
 
 /// Minimum number of feasible nodes to find; smaller clusters are always searched completely.
 const MIN_FEASIBLE_NODES: usize = 100;
 
-/// Filters that apply to one Pod, in the order of [`PLUGINS`].
+/// Filters that apply to one Pod, in the order of its profile.
 pub(crate) struct Filters<'a> {
     checks: Vec<(&'static str, Box<dyn Filter + 'a>)>,
     /// If set, the only possible nodes, and the plugin that excludes the others.
@@ -32,17 +33,17 @@ impl<'a> Filters<'a> {
     ) -> Result<Self, (&'static str, Verdict)> {
         let mut checks = Vec::new();
         let mut only: Option<(HashSet<String>, &'static str)> = None;
-        for plugin in PLUGINS {
+        for Instance { name, plugin, .. } in snapshot.profile.at(Stage::Filter) {
             let check = match plugin.pre_filter(pod, snapshot) {
                 PreFilter::Skip => continue,
-                PreFilter::Reject(verdict) => return Err((plugin.name(), verdict)),
+                PreFilter::Reject(verdict) => return Err((*name, verdict)),
                 PreFilter::Check(check) => check,
                 PreFilter::CheckOnly(names, check) => {
-                    only = Some((names.into_iter().collect(), plugin.name()));
+                    only = Some((names.into_iter().collect(), *name));
                     check
                 }
             };
-            checks.push((plugin.name(), check));
+            checks.push((*name, check));
         }
         Ok(Self { checks, only })
     }
@@ -99,19 +100,39 @@ pub(crate) fn select_node<'a>(
     nominated: Option<&str>,
     start: &mut usize,
 ) -> Result<String, FitError<'a>> {
+    let begin = Instant::now();
+    let (feasible, fit_error) = search(pod, snapshot, nominations, nominated, start);
+    METRICS.stage("Filter", "Success", pod, begin);
+    let selected = match feasible.as_slice() {
+        [] => Err(fit_error),
+        [one] => Ok(one.name.clone()),
+        many => Ok(best(pod, snapshot, many).name.clone()),
+    };
+    METRICS.algorithm_duration.observe(begin.elapsed().as_secs_f64());
+    selected
+}
+
+/// Filters nodes until enough are feasible; returns these, and the rejections of the others.
+pub(crate) fn search<'a>(
+    pod: &PodInfo,
+    snapshot: &Snapshot<'a>,
+    nominations: &Nominations,
+    nominated: Option<&str>,
+    start: &mut usize,
+) -> (Vec<&'a NodeInfo>, FitError<'a>) {
     let total = snapshot.total();
     let mut fit_error = FitError { total, ..FitError::default() };
     let filters = match Filters::prepare(pod, snapshot) {
         Ok(filters) => filters,
         Err((plugin, verdict)) => {
             fit_error.before = Some((plugin, verdict.reasons().to_vec()));
-            return Err(fit_error);
+            return (Vec::new(), fit_error);
         }
     };
     if let Some(node) = nominated.and_then(|name| snapshot.named(name))
         && check_node(pod, snapshot, &filters, node, nominations).is_ok()
     {
-        return Ok(node.name.clone());
+        return (vec![node], fit_error);
     }
     let mut feasible = Vec::new();
     let mut look = |node: &'a NodeInfo, fit_error: &mut FitError<'a>| {
@@ -129,7 +150,13 @@ pub(crate) fn select_node<'a>(
         }
         fit_error.excluded = Some((excluded, plugin));
     } else {
-        let wanted = feasible_nodes_to_find(total, snapshot.config.percentage_of_nodes_to_score);
+        let profile = snapshot.profile;
+        let mut wanted = feasible_nodes_to_find(total, profile.percentage_of_nodes_to_score);
+        if wanted < total
+            && profile.at(Stage::Score).any(|one| one.plugin.scores_all_nodes(pod, snapshot))
+        {
+            wanted = total;
+        }
         let mut looked = 0;
         while looked < total {
             let node = snapshot.node((*start + looked) % total);
@@ -140,29 +167,24 @@ pub(crate) fn select_node<'a>(
         }
         *start = (*start + looked) % total.max(1);
     }
-    match feasible.as_slice() {
-        [] => Err(fit_error),
-        [one] => Ok(one.name.clone()),
-        many => Ok(best(pod, snapshot, many).name.clone()),
-    }
+    (feasible, fit_error)
 }
 
 /// Total scores of the feasible nodes.
 pub(crate) fn scores(pod: &PodInfo, snapshot: &Snapshot, feasible: &[&NodeInfo]) -> Vec<i64> {
     let mut totals = vec![0; feasible.len()];
-    let scoring = |plugin: &&dyn Plugin| plugin.weight() > 0;
-    for plugin in PLUGINS.iter().copied().filter(scoring) {
+    for Instance { plugin, weight, .. } in snapshot.profile.at(Stage::Score) {
         let Some(scorer) = plugin.pre_score(pod, snapshot, feasible) else { continue };
         let scores = normalized_scores(scorer.as_ref(), feasible);
         for (total, score) in totals.iter_mut().zip(scores) {
-            *total += plugin.weight() * score;
+            *total += weight * score;
         }
     }
     totals
 }
 
 /// Scores of one plugin, from 0 to 100.
-fn normalized_scores(scorer: &dyn Scorer, feasible: &[&NodeInfo]) -> Vec<i64> {
+pub(crate) fn normalized_scores(scorer: &dyn Scorer, feasible: &[&NodeInfo]) -> Vec<i64> {
     let mut scores: Vec<i64> = feasible.iter().map(|node| scorer.score(node)).collect();
     scorer.normalize(&mut scores);
     scores
@@ -170,7 +192,9 @@ fn normalized_scores(scorer: &dyn Scorer, feasible: &[&NodeInfo]) -> Vec<i64> {
 
 /// The node with the highest total score; a random one of several.
 fn best<'a>(pod: &PodInfo, snapshot: &Snapshot, feasible: &[&'a NodeInfo]) -> &'a NodeInfo {
+    let begin = Instant::now();
     let totals = scores(pod, snapshot, feasible);
+    METRICS.stage("Score", "Success", pod, begin);
     let highest = totals.iter().copied().max().unwrap_or(0);
     let winners: Vec<&NodeInfo> = feasible
         .iter()

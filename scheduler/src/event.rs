@@ -26,9 +26,27 @@ pub(crate) enum Event<'a> {
     /// A PersistentVolumeClaim, PersistentVolume, StorageClass, CSINode, CSIDriver or
     /// CSIStorageCapacity changed.
     StorageChanged,
+    /// The state of this plugin changed. The Pods that it rejected are retried without a hint.
+    DataChanged(&'static str),
 }
 
 impl Event<'_> {
+    /// Label in metrics.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::NodeAdded(_) => "NodeAdd",
+            Self::NodeChanged { .. } => "NodeUpdate",
+            Self::NodeRemoved => "NodeDelete",
+            Self::PodBound(_) => "AssignedPodAdd",
+            Self::PodChanged { .. } => "AssignedPodUpdate",
+            Self::PodRemoved(_) => "AssignedPodDelete",
+            Self::SelfChanged { .. } => "UnscheduledPodUpdate",
+            Self::NamespaceChanged => "NamespaceUpdate",
+            Self::StorageChanged => "StorageUpdate",
+            Self::DataChanged(plugin) => plugin,
+        }
+    }
+
     /// The added or changed node.
     pub(crate) fn node(&self) -> Option<&NodeInfo> {
         match self {

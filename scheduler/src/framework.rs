@@ -1,55 +1,45 @@
-//! Plugin interface of the scheduler. A plugin may keep a Pod out of the queue (PreEnqueue), filter
-//! nodes, score nodes, and decide which events may make a rejected Pod schedulable (queueing
-//! hints).
+//! Plugin interface of the scheduler, with upstream's stages:
 //!
-//! Plugins are stateless. The values that a plugin computes for a Pod are in the boxed [`Filter`]
-//! or [`Scorer`] that it returns. So preemption can run the same plugins on a hypothetical
-//! [`Snapshot`] in which a node lacks some of its Pods.
+//! ```text
+//! PreEnqueue, QueueSort → Filter → Score → Reserve, Permit → PreBind → Bind
+//!                            └ no node: PostFilter           (a task, outside the lock)
+//! ```
+//!
+//! A [`Profile`] has an instance of every plugin, built from its arguments, and lists those of each
+//! stage. Instances never change. The values that a plugin computes for a Pod are in the boxed
+//! [`Filter`], [`Scorer`] or [`Reservation`] that it returns. So preemption and `trireme why` can run
+//! the same plugins on a hypothetical [`Snapshot`]. State that outlives a cycle is in [`PluginData`],
+//! which all profiles share and a plugin's [`Feeds`] fill.
+
+mod args;
+mod data;
+mod feeds;
+mod finding;
+mod stages;
+
+pub(crate) use crate::verdict::{Reason, Verdict};
+pub(crate) use args::Args;
+pub(crate) use data::PluginData;
+pub(crate) use feeds::{Feeds, Handle};
+pub use finding::{Finding, Fix};
+pub(crate) use stages::{
+    DisruptionBudget, Failure, Nomination, Remedy, Reservation, Reserved, SortKey, Stage, Write,
+};
 
 use crate::{
     cache::Cache,
-    config::Config,
     event::Event,
     node_info::{NodeInfo, Nodes},
     pod_info::{AffinityTerm, Namespaces, PodInfo},
     topology_counts::{CountScope, CountedPods, TermKind, Topology, TopologyCounts},
-    volumes::{AssumedVolumes, Volumes},
+    volumes::Volumes,
     workloads::Workloads,
 };
-use std::borrow::Cow;
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use std::time::Duration;
 
 pub(crate) const MAX_SCORE: i64 = 100;
-
-/// Reason for a rejection, in upstream's wording.
-pub(crate) type Reason = Cow<'static, str>;
-
-/// Result of filtering a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// The Pod fits.
-    Pass,
-    /// The Pod doesn't fit, but preemption may help.
-    Unschedulable(Vec<Reason>),
-    /// The Pod doesn't fit, and preemption can't help (upstream: `UnschedulableAndUnresolvable`).
-    Unresolvable(Vec<Reason>),
-}
-
-impl Verdict {
-    pub(crate) fn unschedulable(reason: &'static str) -> Self {
-        Self::Unschedulable(vec![Cow::Borrowed(reason)])
-    }
-
-    pub(crate) fn unresolvable(reason: &'static str) -> Self {
-        Self::Unresolvable(vec![Cow::Borrowed(reason)])
-    }
-
-    pub(crate) fn reasons(&self) -> &[Reason] {
-        match self {
-            Self::Pass => &[],
-            Self::Unschedulable(reasons) | Self::Unresolvable(reasons) => reasons,
-        }
-    }
-}
 
 /// The cluster as plugins see it during a scheduling cycle.
 #[derive(Clone)]
@@ -64,8 +54,10 @@ pub(crate) struct Snapshot<'a> {
     /// Selectors for default topology spreading.
     pub(crate) workloads: &'a dyn Workloads,
     pub(crate) volumes: &'a dyn Volumes,
-    pub(crate) assumed_volumes: &'a AssumedVolumes,
-    pub(crate) config: &'a Config,
+    pub(crate) data: &'a PluginData,
+    pub(crate) profile: &'a Profile,
+    /// Wall-clock time of the cycle.
+    pub(crate) now: Timestamp,
 }
 
 /// Access to objects other than nodes and Pods.
@@ -79,26 +71,26 @@ impl<'a> Snapshot<'a> {
     pub(crate) fn new(
         nodes: Nodes<'a>,
         namespaces: &'a Namespaces,
-        assumed_volumes: &'a AssumedVolumes,
+        data: &'a PluginData,
         listers: Listers<'a>,
-        config: &'a Config,
+        profile: &'a Profile,
     ) -> Self {
         let Listers { workloads, volumes } = listers;
-        let (swapped, cache) = (None, None);
-        Snapshot { nodes, swapped, cache, namespaces, workloads, volumes, assumed_volumes, config }
+        let (swapped, cache, now) = (None, None, Timestamp::now());
+        Snapshot { nodes, swapped, cache, namespaces, workloads, volumes, data, profile, now }
     }
 
     /// A snapshot of all nodes of a cache.
     pub(crate) fn of(
         cache: &'a Cache,
-        assumed_volumes: &'a AssumedVolumes,
+        data: &'a PluginData,
         listers: Listers<'a>,
-        config: &'a Config,
+        profile: &'a Profile,
     ) -> Self {
         let nodes = cache.nodes();
         Snapshot {
             cache: Some(cache),
-            ..Self::new(nodes, cache.namespaces(), assumed_volumes, listers, config)
+            ..Self::new(nodes, cache.namespaces(), data, listers, profile)
         }
     }
 
@@ -140,6 +132,11 @@ impl<'a> Snapshot<'a> {
                 Snapshot { nodes, swapped: Some((old, new)), cache: None, ..self.clone() }
             }
         }
+    }
+
+    /// Whether a node is replaced, as during preemption.
+    pub(crate) fn is_hypothetical(&self) -> bool {
+        self.swapped.is_some()
     }
 
     fn scope(&self) -> CountScope<'_> {
@@ -229,14 +226,11 @@ pub(crate) trait Scorer {
     fn normalize(&self, _scores: &mut [i64]) {}
 }
 
-/// A scheduling plugin.
+/// A scheduling plugin. Its row in `plugins::REGISTRY` has its name, stages and weight.
 pub(crate) trait Plugin: Send + Sync {
-    /// Name in upstream's configuration.
-    fn name(&self) -> &'static str;
-
-    /// Weight of the score; 0 for plugins that don't score.
-    fn weight(&self) -> i64 {
-        0
+    /// QueueSort: Pods with lower keys are scheduled first, those with equal keys by their time.
+    fn sort_key(&self, _pod: &PodInfo) -> SortKey {
+        SortKey::default()
     }
 
     /// PreEnqueue: whether the Pod must not be scheduled yet.
@@ -246,6 +240,16 @@ pub(crate) trait Plugin: Send + Sync {
 
     fn pre_filter<'a>(&self, _pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         PreFilter::Skip
+    }
+
+    /// PostFilter: no node fits. The first plugin with a remedy ends the stage.
+    fn post_filter(&self, _pod: &PodInfo, _view: &Snapshot, _failure: &Failure) -> Option<Remedy> {
+        None
+    }
+
+    /// Whether so few nodes score well that a sample of a large cluster would miss them.
+    fn scores_all_nodes(&self, _pod: &PodInfo, _view: &Snapshot) -> bool {
+        false
     }
 
     /// `None` if all nodes would get the same score.
@@ -258,14 +262,88 @@ pub(crate) trait Plugin: Send + Sync {
         None
     }
 
+    /// Reserve: plans what the Pod takes on the selected node, besides its requests.
+    fn reserve(
+        &self,
+        _pod: &PodInfo,
+        _view: &Snapshot,
+        _node: &NodeInfo,
+    ) -> Result<Option<Box<dyn Reservation>>, Verdict> {
+        Ok(None)
+    }
+
+    /// Permit: may reject the selected node, without PostFilter.
+    fn permit(&self, _pod: &PodInfo, _view: &Snapshot, _node: &NodeInfo) -> Verdict {
+        Verdict::Pass
+    }
+
+    /// Bind: `None` leaves the Pod to the next plugin.
+    fn bind<'a>(
+        &self,
+        _handle: &'a Handle,
+        _pod: &'a PodInfo,
+        _node: &'a str,
+    ) -> Option<BoxFuture<'a, Result<(), client::Error>>> {
+        None
+    }
+
+    /// Time after which a Pod that this plugin rejected is tried again without any event.
+    fn retry_after(&self, _pod: &PodInfo, _view: &Snapshot) -> Option<Duration> {
+        None
+    }
+
+    /// Details of this plugin's rejection of a node, for `trireme why`; empty if the verdict says all.
+    fn explain_node(&self, _pod: &PodInfo, _view: &Snapshot, _node: &NodeInfo) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// Obstacles that no choice of a node avoids, for `trireme why`. Asked about every Pod; any
+    /// finding replaces the reasons of [`PreFilter::Reject`].
+    fn explain_pod(&self, _pod: &PodInfo, _view: &Snapshot) -> Vec<Finding> {
+        Vec::new()
+    }
+
     /// Whether an event may make any Pod schedulable that this plugin rejected. Called once per
-    /// event, before the queueing hints for single Pods.
+    /// event, before the queueing hints for single Pods, on the instance of any profile.
     fn is_registered_for(&self, _event: &Event) -> bool {
         true
     }
 
     /// Whether an event may make a Pod schedulable that this plugin rejected.
-    fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool;
+    fn queueing_hint(&self, _event: &Event, _pod: &PodInfo) -> bool {
+        false
+    }
+}
+
+/// A plugin in a profile.
+pub(crate) struct Instance {
+    pub(crate) name: &'static str,
+    /// Weight of its score.
+    pub(crate) weight: i64,
+    pub(crate) plugin: Box<dyn Plugin>,
+}
+
+/// The plugins for Pods of one `spec.schedulerName`.
+pub(crate) struct Profile {
+    pub(crate) name: String,
+    /// 0 adapts it to the size of the cluster.
+    pub(crate) percentage_of_nodes_to_score: u8,
+    /// All plugins, enabled or not, in the order of the registry.
+    pub(crate) plugins: Vec<Instance>,
+    /// Indexes of the enabled plugins, by stage.
+    pub(crate) stages: [Vec<usize>; Stage::ALL.len()],
+}
+
+impl Profile {
+    /// Enabled plugins of a stage, in their order.
+    pub(crate) fn at(&self, stage: Stage) -> impl Iterator<Item = &Instance> {
+        self.stages[stage as usize].iter().map(|at| &self.plugins[*at])
+    }
+
+    /// Whether a plugin is enabled at any stage.
+    pub(crate) fn has(&self, plugin: &str) -> bool {
+        self.stages.iter().flatten().any(|at| self.plugins[*at].name == plugin)
+    }
 }
 
 /// Scales scores so that the highest becomes 100, or 0 if `reverse`.

@@ -7,28 +7,50 @@
 //! overcommit a node.
 
 mod actions;
+mod backfill;
 mod cache;
+mod cluster;
 mod config;
+mod configuration;
+mod consultation;
 mod cycle;
 mod diagnosis;
 mod event;
+mod extender;
+mod following;
 mod framework;
+mod gang;
+mod lock;
+mod metrics;
 mod node_info;
 mod plugins;
 mod pod_info;
 mod preemption;
+mod profiles;
 mod queue;
+mod reporter;
 mod resources;
+mod scoring;
 mod service;
+#[cfg(test)]
+mod simulation;
+mod sources;
 mod state;
 #[cfg(test)]
 mod testing;
+mod timing;
 mod topology_counts;
+mod verdict;
 mod volumes;
+pub mod why;
 mod workloads;
 
 pub use config::Config;
-pub use service::{Error, run, start_informers};
+pub use configuration::{Configuration, lease_name};
+pub use following::{CONFIG_MAP, Source, check_config_map};
+pub use framework::{Finding, Fix};
+pub use gang::cycle::Decision;
+pub use service::{Error, run, run_configured, start_informers};
 // For `examples/decisions.rs`.
 pub use {
     framework::Listers,

@@ -1,6 +1,7 @@
 //! Node with the sums over its Pods, updated as Pods are added and removed.
 
 use crate::{pod_info::PodInfo, resources::Resources};
+use api::placement::locality::{DATA_SETS, Share};
 use client::selector::Labels;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use std::{collections::HashMap, rc::Rc, sync::Arc};
@@ -30,6 +31,8 @@ pub(crate) struct NodeInfo {
     /// `spec.unschedulable`.
     pub(crate) cordoned: bool,
     pub(crate) taints: Vec<Taint>,
+    /// Data sets that the node stores.
+    pub(crate) data_sets: Option<Arc<[Share]>>,
 }
 
 impl NodeInfo {
@@ -53,6 +56,7 @@ impl NodeInfo {
         let spec = node.spec.as_ref();
         self.cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or(false);
         self.taints = spec.and_then(|spec| spec.taints.clone()).unwrap_or_default();
+        self.data_sets = DATA_SETS.of(node.metadata.annotations.as_ref()).map(Arc::from);
         self.node = Some(node);
     }
 

@@ -1,11 +1,14 @@
 //! Pod with precomputed values that plugins need repeatedly.
 
 use crate::resources::{self, Resources};
+use crate::timing::{self, Timing};
 use client::{
     pod::{Claim, claims},
     selector::{Labels, NodeTerm, Selector},
 };
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodAffinityTerm, PodSpec, Toleration};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use std::{collections::HashMap, sync::Arc};
 
 /// Labels by namespace.
@@ -145,6 +148,10 @@ pub struct PodInfo {
     pub(crate) tolerations: Vec<Toleration>,
     /// Whether the Pod has a deletion timestamp.
     pub(crate) terminating: bool,
+    pub(crate) created: Timestamp,
+    /// `namespace/name` of its PodGroup.
+    pub(crate) group: Option<String>,
+    pub(crate) timing: Timing,
 }
 
 impl PodInfo {
@@ -172,6 +179,13 @@ impl PodInfo {
             }),
             claims: claims(&pod),
             tolerations: spec.tolerations.clone().unwrap_or_default(),
+            created: timing::created(meta),
+            group: spec
+                .scheduling_group
+                .as_ref()
+                .and_then(|group| group.pod_group_name.as_ref())
+                .map(|name| format!("{namespace}/{name}")),
+            timing: Timing::of(meta),
             terminating: meta.deletion_timestamp.is_some(),
             namespace,
             pod,
@@ -186,6 +200,36 @@ impl PodInfo {
             && self.scoring == other.scoring
             && self.pod.metadata.labels == other.pod.metadata.labels
             && self.affinity == other.affinity
+    }
+
+    /// Name of the Pod's profile.
+    pub(crate) fn scheduler_name(&self) -> &str {
+        let name = self.pod.spec.as_ref().and_then(|spec| spec.scheduler_name.as_deref());
+        name.unwrap_or("default-scheduler")
+    }
+
+    /// Whether this is no Pod, but the entry of a gang in the queue.
+    pub(crate) fn is_stand_in(&self) -> bool {
+        self.group.as_ref() == Some(&self.uid)
+    }
+
+    pub(crate) fn controller(&self) -> Option<&OwnerReference> {
+        self.pod
+            .metadata
+            .owner_references
+            .iter()
+            .flatten()
+            .find(|owner| owner.controller == Some(true))
+    }
+
+    /// Whether the Pod was evicted by preemption.
+    pub(crate) fn was_preempted(&self) -> bool {
+        let conditions = self.pod.status.as_ref().and_then(|status| status.conditions.as_ref());
+        conditions.into_iter().flatten().any(|one| {
+            one.type_ == "DisruptionTarget"
+                && one.status == "True"
+                && one.reason.as_deref() == Some("PreemptionByScheduler")
+        })
     }
 
     /// `namespace/name`.

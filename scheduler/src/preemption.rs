@@ -8,33 +8,21 @@
 use crate::{
     cache::Nominations,
     cycle::{Filters, check_node},
-    diagnosis::{self, FitError},
-    framework::{Reason, Snapshot, Verdict},
+    diagnosis,
+    extender::Advice,
+    framework::{DisruptionBudget, Failure, Reason, Snapshot, Verdict},
+    gang::groups::Groups,
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
-use client::selector::Selector;
 use jiff::Timestamp;
 use std::{cmp::Reverse, sync::Arc};
-
-/// Minimum number of candidate nodes in a large cluster.
-const MIN_CANDIDATES: usize = 100;
 
 /// Reason for nodes whose rejection has a cause that evictions can't change.
 const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
 
-/// A PodDisruptionBudget.
-pub struct DisruptionBudget {
-    pub(crate) namespace: String,
-    pub(crate) selector: Selector,
-    /// `status.disruptionsAllowed`.
-    pub(crate) allowed: i32,
-}
-
 /// Result of preemption for an unschedulable Pod.
 pub(crate) enum Preemption {
-    /// There are no nodes.
-    NoNodes,
     /// A plugin rejected the Pod before nodes were filtered.
     NotFound,
     /// `preemptionPolicy: Never`.
@@ -51,7 +39,6 @@ impl Preemption {
     /// End of the message in the Pod's condition and event, in upstream's wording.
     pub(crate) fn message(&self) -> String {
         match self {
-            Self::NoNodes => String::new(),
             Self::NotFound => "not found".into(),
             Self::PolicyNever => "preemption: not eligible due to preemptionPolicy=Never.".into(),
             Self::VictimsTerminating => {
@@ -68,20 +55,21 @@ impl Preemption {
 }
 
 /// A node, and the Pods to evict from it.
-struct Candidate {
+pub(crate) struct Candidate {
     node: String,
-    victims: Vec<Arc<PodInfo>>,
-    budget_violations: usize,
+    pub(crate) victims: Vec<Arc<PodInfo>>,
+    pub(crate) budget_violations: usize,
 }
 
-/// Looks for victims on the nodes that were rejected for reasons that evictions may change.
+/// Looks for victims on the nodes that were rejected for reasons that evictions may change, until
+/// there are `limit` candidates.
 pub(crate) fn preempt(
     pod: &PodInfo,
     snapshot: &Snapshot,
-    fit_error: &FitError,
-    nominations: &Nominations,
-    budgets: &[DisruptionBudget],
+    failure: &Failure,
+    limit: usize,
 ) -> Preemption {
+    let Failure { fit_error, nominations, budgets } = *failure;
     if fit_error.before.is_some() {
         return Preemption::NotFound;
     }
@@ -92,7 +80,7 @@ pub(crate) fn preempt(
     if has_terminating_victims(pod, snapshot) {
         return Preemption::VictimsTerminating;
     }
-    let limit = MIN_CANDIDATES.max(snapshot.total() / 10);
+    let budgets = &budgets();
     let mut candidates = Vec::new();
     let excluded = fit_error.excluded.map_or(0, |(count, _)| count);
     let mut reasons: Vec<Reason> = vec![NOT_HELPFUL.into(); excluded];
@@ -104,7 +92,8 @@ pub(crate) fn preempt(
         if candidates.len() >= limit {
             break;
         }
-        match select_victims(pod, snapshot, one.node, nominations, budgets) {
+        let found = select_victims(pod, snapshot, one.node, nominations, budgets);
+        match found.and_then(|found| as_extenders_allow(pod, snapshot, one.node, found)) {
             Ok(candidate) => candidates.push(candidate),
             Err(why) => reasons.extend(why),
         }
@@ -118,28 +107,40 @@ pub(crate) fn preempt(
     }
 }
 
+/// Applies the answer of extenders with a `preemptVerb`, which may reject a node or change its victims.
+fn as_extenders_allow(
+    pod: &PodInfo,
+    snapshot: &Snapshot,
+    node: &NodeInfo,
+    mut found: Candidate,
+) -> Result<Candidate, Vec<Reason>> {
+    let advice = Advice::about(pod, snapshot.data);
+    let Some(allowed) = advice.and_then(|advice| advice.victims.as_ref()) else { return Ok(found) };
+    let uids = allowed.get(&node.name).map(Vec::as_slice).unwrap_or_default();
+    let (wanted, others) = (std::mem::take(&mut found.victims), node.pods.iter());
+    for one in wanted.iter().chain(others).filter(|one| one.priority < pod.priority) {
+        if uids.contains(&one.uid) && found.victims.iter().all(|other| other.uid != one.uid) {
+            found.victims.push(one.clone());
+        }
+    }
+    if found.victims.is_empty() {
+        return Err(vec!["An extender rejected the preemption".into()]);
+    }
+    Ok(found)
+}
+
 /// Whether victims of an earlier preemption for this Pod are still terminating.
 fn has_terminating_victims(pod: &PodInfo, snapshot: &Snapshot) -> bool {
     let Some(nominated) = pod.nominated_node() else { return false };
     snapshot.named(nominated).is_some_and(|node| {
         node.pods
             .iter()
-            .any(|one| one.terminating && one.priority < pod.priority && was_preempted(one))
-    })
-}
-
-/// Whether a Pod was evicted by preemption.
-fn was_preempted(pod: &PodInfo) -> bool {
-    let conditions = pod.pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    conditions.into_iter().flatten().any(|one| {
-        one.type_ == "DisruptionTarget"
-            && one.status == "True"
-            && one.reason.as_deref() == Some("PreemptionByScheduler")
+            .any(|one| one.terminating && one.priority < pod.priority && one.was_preempted())
     })
 }
 
 /// Selects the smallest set of victims on a node, or returns why there is none.
-fn select_victims(
+pub(crate) fn select_victims(
     pod: &PodInfo,
     snapshot: &Snapshot,
     node: &NodeInfo,
@@ -177,12 +178,13 @@ fn select_victims(
             victims.push(one);
         }
     }
+    Groups::complete_victims(snapshot.data, pod.priority, &mut victims);
     victims.sort_by_key(|one| importance(one));
     Ok(Candidate { node: node.name.clone(), victims, budget_violations })
 }
 
 /// Sort key that puts the most important Pod first: by priority, then by age.
-fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, String) {
+pub(crate) fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, String) {
     (Reverse(pod.priority), start_time(pod), pod.uid.clone())
 }
 
@@ -192,7 +194,7 @@ fn start_time(pod: &PodInfo) -> Option<Timestamp> {
 }
 
 /// Separates the Pods whose eviction would violate a disruption budget from the others.
-fn split_by_budgets(
+pub(crate) fn split_by_budgets(
     pods: Vec<Arc<PodInfo>>,
     budgets: &[DisruptionBudget],
 ) -> (Vec<Arc<PodInfo>>, Vec<Arc<PodInfo>>) {

@@ -3,23 +3,17 @@
 use crate::{
     actions::Actions,
     config::Config,
-    framework::Listers,
-    pod_info::PodInfo,
-    preemption::DisruptionBudget,
-    state::{Shared, State},
-    volumes,
-    workloads::FromInformers,
+    following::{Current, Source},
+    lock::Lock,
+    metrics::METRICS,
+    profiles::Profiles,
+    sources::Sources,
+    state::{Outcome, Shared, State},
 };
-use client::selector::Selector;
-use client::{Change, Client, Informer, Informers};
+use client::{Client, Informers};
 use futures::future::BoxFuture;
-use k8s_openapi::api::{
-    core::v1::{Namespace, Node, Pod},
-    policy::v1::PodDisruptionBudget,
-};
-use parking_lot::Mutex;
 use std::{
-    sync::{Arc, Weak},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 use stdx::Shutdown;
@@ -39,141 +33,10 @@ pub enum Error {
     Config(String),
 }
 
-/// Informers that update the state.
-struct Sources {
-    pods: Informer<Pod>,
-    nodes: Informer<Node>,
-    namespaces: Informer<Namespace>,
-    budgets: Informer<PodDisruptionBudget>,
-    workloads: FromInformers,
-    volumes: Arc<volumes::FromInformers>,
-}
-
-impl Sources {
-    fn new(informers: &Informers) -> Self {
-        Self {
-            pods: informers.of(),
-            nodes: informers.of(),
-            namespaces: informers.of(),
-            budgets: informers.of(),
-            workloads: FromInformers::new(informers),
-            volumes: Arc::new(volumes::FromInformers::new(informers)),
-        }
-    }
-
-    async fn synced(&self) {
-        self.pods.synced().await;
-        self.nodes.synced().await;
-        self.namespaces.synced().await;
-        self.budgets.synced().await;
-        self.workloads.synced().await;
-        self.volumes.synced().await;
-    }
-
-    fn budgets(&self) -> Vec<DisruptionBudget> {
-        let all = self.budgets.list();
-        let read = |budget: &Arc<PodDisruptionBudget>| DisruptionBudget {
-            namespace: budget.metadata.namespace.clone().unwrap_or_default(),
-            selector: Selector::compile(
-                budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()),
-            ),
-            allowed: budget
-                .status
-                .as_ref()
-                .and_then(|status| status.disruptions_allowed)
-                .unwrap_or(0),
-        };
-        all.iter().map(read).collect()
-    }
-
-    /// Applies every further change to the state, then all objects that exist already.
-    ///
-    /// A handler may outlive a leader's term for a moment, so it holds the state only weakly.
-    fn subscribe(&self, shared: &Arc<Shared>, shutdown: &Shutdown) {
-        let weak = Arc::downgrade(shared);
-        self.pods.on_event_until(shutdown, move |change| {
-            // Expensive, so computed before the state is locked.
-            match change {
-                Change::Added(pod) | Change::Updated { new: pod, .. } => {
-                    let info = Arc::new(PodInfo::new(pod));
-                    update(&weak, |state| state.set_pod_info(info, Instant::now()));
-                }
-                Change::Deleted(pod) => {
-                    update(&weak, |state| state.remove_pod(pod, Instant::now()));
-                }
-            }
-        });
-        let weak = Arc::downgrade(shared);
-        self.nodes.on_event_until(shutdown, move |change| {
-            update(&weak, |state| match change {
-                Change::Added(node) | Change::Updated { new: node, .. } => {
-                    state.set_node(node, Instant::now());
-                }
-                Change::Deleted(node) => {
-                    let name = node.metadata.name.as_deref().unwrap_or_default();
-                    state.remove_node(name, Instant::now());
-                }
-            });
-        });
-        let weak = Arc::downgrade(shared);
-        self.namespaces.on_event_until(shutdown, move |change| {
-            update(&weak, |state| {
-                let (namespace, exists) = match change {
-                    Change::Added(one) | Change::Updated { new: one, .. } => (one, true),
-                    Change::Deleted(one) => (one, false),
-                };
-                let labels = namespace.metadata.labels.clone().unwrap_or_default();
-                let name = namespace.metadata.name.as_deref().unwrap_or_default();
-                state.set_namespace(name, exists.then_some(labels), Instant::now());
-            });
-        });
-        let weak = Arc::downgrade(shared);
-        self.volumes.on_change(shutdown, move || {
-            update(&weak, |state| state.storage_changed(Instant::now()));
-        });
-        self.apply_existing(shared);
-    }
-
-    /// Applies all objects in the informers' caches. Each is read again under the state's lock, for
-    /// which handlers wait, too: a deletion in between is not undone.
-    fn apply_existing(&self, shared: &Arc<Shared>) {
-        for node in self.nodes.list() {
-            let mut state = shared.state.lock();
-            let name = node.metadata.name.as_deref().unwrap_or_default();
-            if let Some(node) = self.nodes.get("", name) {
-                state.set_node(node, Instant::now());
-            }
-        }
-        for one in self.namespaces.list() {
-            let mut state = shared.state.lock();
-            let name = one.metadata.name.as_deref().unwrap_or_default();
-            if let Some(one) = self.namespaces.get("", name) {
-                let labels = one.metadata.labels.clone().unwrap_or_default();
-                state.set_namespace(name, Some(labels), Instant::now());
-            }
-        }
-        for pod in self.pods.list() {
-            let mut state = shared.state.lock();
-            let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-            let name = pod.metadata.name.as_deref().unwrap_or_default();
-            if let Some(pod) = self.pods.get(namespace, name) {
-                state.set_pod(pod, Instant::now());
-            }
-        }
-        shared.changed.notify_one();
-    }
-}
-
-/// Changes the state if this term's scheduler still exists, and wakes its loop.
-fn update(shared: &Weak<Shared>, change: impl FnOnce(&mut State)) {
-    let Some(shared) = shared.upgrade() else { return };
-    change(&mut shared.state.lock());
-    shared.changed.notify_one();
-}
-
 /// Starts the informers that [`run`] needs, so that they are filled when this process becomes the
 /// leader.
 pub fn start_informers(informers: &Informers) {
+    LazyLock::force(&METRICS);
     Sources::new(informers);
 }
 
@@ -184,11 +47,34 @@ pub fn run(
     informers: Informers,
     shutdown: Shutdown,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    Box::pin(schedule_until_shutdown(config, client, informers, shutdown))
+    run_configured(config, Source::default(), client, informers, shutdown)
+}
+
+/// As [`run`], with the profiles of a KubeSchedulerConfiguration whenever `source` has one.
+pub fn run_configured(
+    config: Config,
+    source: Source,
+    client: Client,
+    informers: Informers,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(schedule_until_shutdown(config, source, client, informers, shutdown))
+}
+
+/// Applies the configuration in force.
+fn configure(config: &Config, source: &mut Source, shared: &Shared) {
+    let profiles = match &*source.0.borrow_and_update() {
+        Current::Valid(configuration) => configuration.profiles.clone(),
+        Current::Unknown | Current::Missing => Arc::new(Profiles::standard(config)),
+    };
+    let names = Vec::from_iter(profiles.all.iter().map(|one| one.name.as_str())).join(",");
+    tracing::info!(profiles = names, extenders = profiles.extenders.len(), "scheduler configured");
+    shared.state.lock().configure(profiles);
 }
 
 async fn schedule_until_shutdown(
     config: Config,
+    mut source: Source,
     client: Client,
     informers: Informers,
     shutdown: Shutdown,
@@ -198,34 +84,52 @@ async fn schedule_until_shutdown(
         return Err(Error::Config(text.into()));
     }
     let sources = Sources::new(&informers);
+    drop(shutdown.guard(source.0.wait_for(|current| !matches!(current, Current::Unknown))).await);
     if shutdown.guard(sources.synced()).await.is_none() {
         return Ok(());
     }
     let shared =
-        Arc::new(Shared { state: Mutex::new(State::new(config.clone())), changed: Notify::new() });
-    sources.subscribe(&shared, &shutdown);
+        Arc::new(Shared { state: Lock::new(State::new(config.clone())), changed: Notify::new() });
+    configure(&config, &mut source, &shared);
+    let handle = sources.handle(client, &shared);
+    sources.subscribe(&shared, &handle, &shutdown);
+    sources.feeds.start_polls(&handle, &shutdown);
     tracing::info!(nodes = sources.nodes.len(), "scheduler started");
-    let actions = Arc::new(Actions::new(&config, client, shared.clone(), sources.volumes.clone()));
+    let actions = Arc::new(Actions::new(&config.instance, handle, shared.clone()));
+    let (reporting, stop) = (crate::reporter::run(actions.clone()), shutdown.clone());
+    stdx::task::spawn("scheduler-report", async move { stop.guard(reporting).await.unwrap_or(()) });
     let writers = Arc::new(Semaphore::new(config.parallelism));
     let mut flush = tokio::time::interval(FLUSH_INTERVAL);
     loop {
         let Some(Ok(permit)) = shutdown.guard(writers.clone().acquire_owned()).await else {
             break;
         };
+        if source.0.has_changed().unwrap_or(false) {
+            configure(&config, &mut source, &shared);
+            sources.apply_existing(&shared);
+        }
         let outcome = {
             let mut state = shared.state.lock();
-            let listers = Listers { workloads: &sources.workloads, volumes: &*sources.volumes };
-            state.schedule_one(listers, &|| sources.budgets(), Instant::now())
+            METRICS.set_pending(state.queue.sizes());
+            state.schedule_one(sources.listers(), &|| sources.budgets(), Instant::now())
         };
         if let Some(outcome) = outcome {
             let actions = actions.clone();
             let stop = shutdown.clone();
             let span = tracing::error_span!("binding_cycle", pod = outcome.info().key());
+            let is_serial = matches!(outcome, Outcome::Consult { .. });
+            // Pods that wait minutes for their volumes must not keep others from being bound.
+            let is_slow = matches!(&outcome, Outcome::Bind { reserved, .. } if reserved.is_slow())
+                || matches!(&outcome, Outcome::Gang { decision, .. } if decision.is_slow());
+            let permit = (!is_slow).then_some(permit);
             let write = async move {
                 stop.guard(actions.perform(outcome)).await;
                 drop(permit);
             };
-            stdx::task::spawn("scheduler-write", write.instrument(span));
+            let task = stdx::task::spawn("scheduler-write", write.instrument(span));
+            if is_serial {
+                let _ = task.await;
+            }
             tokio::task::yield_now().await;
             continue;
         }
@@ -234,10 +138,12 @@ async fn schedule_until_shutdown(
         tokio::select! {
             () = shutdown.triggered() => break,
             () = shared.changed.notified() => {}
+            Ok(()) = source.0.changed() => source.0.mark_changed(),
             () = sleep_until(backoff_end) => {}
             _ = flush.tick() => shared.state.lock().queue.flush_unschedulable(Instant::now()),
         }
     }
+    METRICS.set_pending([0; 4]);
     tracing::info!("scheduler stopped");
     Ok(())
 }

@@ -5,6 +5,7 @@ use crate::{
     framework::Listers,
     node_info::NodeInfo,
     pod_info::{Namespaces, PodInfo},
+    profiles::Profiles,
     volumes::Volumes,
     workloads::Workloads,
 };
@@ -110,4 +111,8 @@ pub(crate) fn namespaces() -> Namespaces {
 
 pub(crate) fn config() -> Config {
     Config::default()
+}
+
+pub(crate) fn profiles() -> Arc<Profiles> {
+    Arc::new(Profiles::standard(&config()))
 }

@@ -1,6 +1,7 @@
 //! Claims and volumes as the scheduler sees them, and the writes that bind a Pod's claims on the
 //! selected node.
 
+pub(crate) mod binding;
 pub(crate) mod capacity;
 
 use crate::{node_info::NodeInfo, pod_info::PodInfo, resources::whole};
@@ -39,7 +40,8 @@ pub trait Volumes: Send + Sync {
 }
 
 /// Volumes that are reserved for claims which are not bound yet: claim by name of the volume.
-pub(crate) type AssumedVolumes = HashMap<String, String>;
+#[derive(Default)]
+pub(crate) struct AssumedVolumes(pub(crate) HashMap<String, String>);
 
 pub(crate) struct FromInformers {
     claims: Informer<PersistentVolumeClaim>,
@@ -126,7 +128,7 @@ impl Volumes for FromInformers {
 
 /// Writes that are necessary before a Pod can be bound.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Volumes to reserve for claims.
     pub(crate) bind: Vec<(Arc<PersistentVolume>, Arc<PersistentVolumeClaim>)>,
     /// Claims whose volumes have to be provisioned for the node.
@@ -212,6 +214,12 @@ fn check_claim(
         return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
     }
     Ok(())
+}
+
+pub(crate) fn key(claim: &PersistentVolumeClaim) -> String {
+    let meta = &claim.metadata;
+    let namespace = meta.namespace.as_deref().unwrap_or_default();
+    format!("{namespace}/{}", meta.name.as_deref().unwrap_or_default())
 }
 
 /// `spec.volumeName`.

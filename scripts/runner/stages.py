@@ -56,7 +56,7 @@ def suite(tests: Selection) -> Result:
 
 
 def oracles(_: Selection) -> Result:
-    programs = ["etcd", "kube-apiserver", "kubectl", "sample-device-plugin"]
+    programs = ["etcd", "kube-apiserver", "kubectl", "sample-device-plugin", "dra-test-driver"]
     return check("oracles", ROOT / "tests/oracles/build.sh", *programs, needs="go")
 
 

@@ -16,6 +16,7 @@ use super::authentication::AuthenticationFlags;
 use super::authorization::AuthorizationFlags;
 use super::encryption::EncryptionFlags;
 use super::serving::ServingFlags;
+use crate::api_address::{Master, tasks};
 use crate::certs::renewal::{self, Selection};
 use crate::machine::address;
 use crate::store::duration;
@@ -140,7 +141,7 @@ pub(crate) struct ApiFlags {
     #[command(flatten)]
     authorization: AuthorizationFlags,
     #[command(flatten)]
-    encryption: EncryptionFlags,
+    pub encryption: EncryptionFlags,
     #[command(flatten)]
     audit: AuditFlags,
 }
@@ -172,6 +173,7 @@ impl ApiFlags {
 
     /// Configuration of the API server.
     pub(crate) fn config(&self, name: &str) -> Result<server::Config> {
+        server::check_config_map(scheduler::CONFIG_MAP, scheduler::check_config_map);
         let file = |name: &str| self.cert_dir.join(name);
         let (cert, key) = self.serving.certificate(&self.cert_dir, self.address())?;
         let tls = ServerTls {
@@ -257,12 +259,33 @@ impl ApiFlags {
         Ok(())
     }
 
-    /// Publishes the names in the serving certificates, except as `kube-apiserver`: upstream's controllers approve no
-    /// serving certificates.
-    pub(crate) fn publish_names(&self, server: &Arc<server::Server>, store: Option<store::Handle>) {
-        if !self.serving.creates_certificate {
-            super::serving_names::start(server.clone(), store);
+    /// Starts the tasks of a master for its names, its Node's label and the virtual address, except as
+    /// `kube-apiserver`, whose cluster is set up by other tools.
+    pub(crate) fn start_tasks(
+        &self,
+        server: &Arc<server::Server>,
+        store: Option<store::Handle>,
+    ) -> tasks::Handle {
+        if self.serving.creates_certificate {
+            return tasks::Handle::default();
         }
+        super::serving_names::start(server.clone(), store.clone());
+        let client = client::Client::local(
+            server.local("system:apiserver", &["system:masters"]),
+            "kube-apiserver",
+        );
+        let (name, cert_dir, shutdown) =
+            (server.config.name.clone(), self.cert_dir.clone(), server.shutdown.clone());
+        let label = super::control_plane_label::keep(
+            client.clone(),
+            name.clone(),
+            cert_dir.with_file_name("kubelet.conf"),
+        );
+        stdx::task::spawn("control-plane-label", async move { shutdown.guard(label).await });
+        let bound = Some(self.bind_address).filter(|ip| !ip.is_unspecified());
+        let api =
+            SocketAddr::new(bound.unwrap_or(server.config.advertise_address), self.secure_port);
+        tasks::start(Master { name, api, cert_dir, client, store }, server)
     }
 
     /// Renews expiring certificates now and until shutdown, if the authorities' keys are available.

@@ -3,6 +3,8 @@
 use anyhow::{Context, Result};
 use client::kubeconfig::{self, Contents};
 use jiff::Timestamp;
+use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stdx::Shutdown;
@@ -44,6 +46,7 @@ fn authority(folder: &Path) -> Result<Option<(Authority, String)>> {
 
 /// Renews the certificates in a directory and its subdirectory `etcd`. Running servers and clients reload them.
 pub(crate) fn renew(cert_dir: &Path, selection: Selection) -> Result<()> {
+    let _lock = lock(cert_dir);
     for folder in [cert_dir.to_owned(), cert_dir.join("etcd")] {
         let certificates = files(&folder, "crt")?;
         let pairs = certificates.iter().map(|cert| (cert, cert.with_extension("key")));
@@ -65,6 +68,52 @@ pub(crate) fn renew(cert_dir: &Path, selection: Selection) -> Result<()> {
                 tracing::info!(file = %cert.display(), "certificate renewed");
             }
         }
+    }
+    Ok(())
+}
+
+/// Keeps two renewals from undoing each other; `None` without the authority's key or without locks. The directory
+/// itself is locked by each write of a pair.
+fn lock(cert_dir: &Path) -> Option<File> {
+    File::open(cert_dir.join("ca.key")).ok().filter(|key| key.lock().is_ok())
+}
+
+/// Adds and removes names and addresses in the serving certificates of API server and store, unless the administrator
+/// manages them.
+pub(crate) fn change_names(
+    cert_dir: &Path,
+    add: &BTreeSet<String>,
+    remove: &BTreeSet<String>,
+) -> Result<()> {
+    if add.is_empty() && remove.is_empty() {
+        return Ok(());
+    }
+    let _lock = lock(cert_dir);
+    for cert in ["apiserver.crt", "etcd/server.crt"].map(|name| cert_dir.join(name)) {
+        let Some((authority, authorities)) =
+            authority(stdx::file::parent(&cert))?.filter(|_| cert.exists())
+        else {
+            continue;
+        };
+        let pem = std::fs::read(&cert).with_context(|| cert.display().to_string())?;
+        let mut spec = Certificate::from_pem(&pem)?.spec();
+        let old: BTreeSet<String> =
+            spec.ips.drain(..).map(|ip| ip.to_string()).chain(spec.dns_names.drain(..)).collect();
+        let new = &(&old - remove) | add;
+        if new == old || issuer_index(authorities.as_bytes(), &pem).is_none() {
+            continue;
+        }
+        for name in new {
+            match name.parse() {
+                Ok(ip) => spec.ips.push(ip),
+                Err(_) => spec.dns_names.push(name),
+            }
+        }
+        authority
+            .issue(&spec)?
+            .write(&cert, &cert.with_extension("key"))
+            .with_context(|| cert.display().to_string())?;
+        tracing::info!(file = %cert.display(), "names in certificate changed");
     }
     Ok(())
 }

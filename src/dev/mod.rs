@@ -4,6 +4,7 @@
 pub(crate) mod cleanup;
 pub(crate) mod control_socket;
 pub(crate) mod engines;
+mod faults;
 mod hosts;
 mod images;
 pub(crate) mod layout;
@@ -80,6 +81,9 @@ pub(crate) struct Args {
     /// Additional flag for each node, for example --node-flag=--resolv-conf=FILE. See trireme node --help.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     node_flag: Vec<String>,
+    /// Value of a setting of the cluster; can be repeated. See: trireme settings --help
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<crate::settings::flags::Assignment>,
     /// Image archives (docker save or OCI layout) to import on every node.
     #[arg(long, value_name = "FILE")]
     import: Vec<PathBuf>,
@@ -110,7 +114,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     check_disk(&dir)?;
     let processes = Processes::new(&dir);
     let flags = UserFlags::new(master_flags(&args), &args.node_flag);
-    let startup = Startup::new(&dir, &cluster, &flags, &processes)?;
+    let startup = Startup::new(&dir, &cluster, &flags, &processes)?.with_settings(&args.set);
     if fresh {
         startup::mark_new(&dir)?;
     }
@@ -147,8 +151,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         stdx::task::spawn("load-balancer", load_balancer::serve(front, masters, shutdown.clone()));
         control_socket::serve(dir.clone(), processes.clone(), hosts.clone(), shutdown.clone())
             .await?;
+        let faults = faults::Faults::serve(&dir, &processes, &shutdown)?;
         announce(&dir, &steps, api);
         interrupted.await;
+        faults.close().await;
         terminal::note("stopping nodes, then masters");
     }
     shutdown.trigger();

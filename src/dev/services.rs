@@ -142,13 +142,18 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
 /// Flags of a master that a real machine doesn't need.
 fn master_flags(dir: &Dir, cluster: &Cluster, host: &Host) -> Vec<String> {
     let home = dir.host(&host.name);
-    vec![
+    let mut flags = vec![
         flag("data-dir", home.join("data").display()),
         flag("cert-dir", home.join("pki").display()),
         flag("bind-address", if cluster.namespaces { [0, 0, 0, 0].into() } else { host.ip }),
         // All masters join at once.
         flag("max-learners", cluster.masters().count()),
-    ]
+    ];
+    if !cluster.namespaces {
+        // The masters share one address.
+        flags.extend([flag("controllers-secure-port", 0), flag("scheduler-secure-port", 0)]);
+    }
+    flags
 }
 
 /// Flags that keep a node within its host's directories and cgroup.

@@ -26,11 +26,14 @@ use crate::machine::pki::{Authorities, share};
 use crate::machine::ports::{Ports, url};
 use crate::machine::settings::Settings;
 use crate::machine::setup::{InitialCluster, Machine};
+use crate::settings::{flags::Assignment, stored, table::API_ADDRESS};
 use crate::terminal::Steps;
 use crate::{machine, token};
 
 /// Time to live of the bootstrap tokens, which are deleted once the hosts have joined.
 const TOKEN_TTL: Duration = Duration::from_secs(3600);
+/// Number of the virtual address in the hosts' subnet, just below the masters.
+const API_ADDRESS_NUMBER: u8 = 10;
 
 /// The hosts of a cluster as machines.
 pub(super) struct Startup<'a> {
@@ -102,6 +105,19 @@ impl<'a> Startup<'a> {
             nodes: cluster.nodes().map(machine).collect(),
             flags,
         })
+    }
+
+    /// Adds the user's settings. Several masters on a bridge get a virtual address, unless they have had settings.
+    pub(super) fn with_settings(mut self, given: &[Assignment]) -> Self {
+        self.settings.changeable = given.iter().collect();
+        let is_new = self.dir.file(MARKER).exists()
+            || self.masters.iter().all(|one| !one.dir.join(stored::FILE).exists());
+        if is_new && self.cluster.namespaces && self.masters.len() > 1 && self.flags.allow_joining()
+        {
+            let address = self.cluster.addresses(API_ADDRESS_NUMBER).primary();
+            self.settings.changeable.0.entry(API_ADDRESS.into()).or_insert(address.to_string());
+        }
+        self
     }
 
     /// Starts all hosts and waits until they are ready; returns the time until every API server was.
@@ -182,6 +198,10 @@ impl<'a> Startup<'a> {
         }
         let masters = async {
             try_join_all(self.masters.iter().map(Machine::until_api_ready)).await?;
+            self.settings
+                .changeable
+                .write(&Client::from_kubeconfig(self.masters[0].kubeconfig("admin"))?)
+                .await?;
             steps.done(format!("{} masters, API ready on each", self.masters.len()));
             Ok(steps.elapsed())
         };

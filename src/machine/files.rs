@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 pub(crate) const NODE_DIR: &str = "/var/lib/trireme/node";
 
 /// Directory of config files.
-pub(super) const CONFIG_DIR: &str = "/etc/trireme";
+pub(crate) const CONFIG_DIR: &str = "/etc/trireme";
 /// Directory of kubeconfigs, certificates, and the data of store and node.
 const STATE_DIR: &str = "/var/lib/trireme";
 
 /// Marker of an unfinished `init` or `join`. Lists the data that existed before, which a cleanup must keep.
-pub(super) const MARKER: &str = "joining";
+pub(crate) const MARKER: &str = "joining";
 /// Directory of logs on machines without systemd.
 pub(super) const LOG_DIR: &str = "/var/log/trireme";
 /// Directory for state that does not survive a reboot.

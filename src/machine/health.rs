@@ -85,10 +85,7 @@ pub(super) async fn of_service(service: Service) -> Result<(), Problem> {
     if !address::is_own(endpoint.ip()) {
         let cause =
             format!("this machine no longer has the address {} of {name}.yaml", endpoint.ip());
-        return Err(Problem::new(
-            cause,
-            "give it that address again, then: trireme service restart",
-        ));
+        return Err(Problem::new(cause, "give it that address again, or run: trireme set-address"));
     }
     ensure_up(service)?;
     let works = match service {

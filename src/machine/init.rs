@@ -14,9 +14,11 @@ use super::service::System;
 use super::settings::Settings;
 use super::setup::{InitialCluster, Machine};
 use super::{address, files, installation, retry};
+use crate::api_address::check;
 use crate::cloud_provider::CloudProvider;
 use crate::doctor::{self, Purpose};
 use crate::node::container_runtime::RuntimeFlags;
+use crate::settings::new_cluster::SettingFlags;
 use crate::terminal::{self, Output, Steps};
 
 /// Time to live of the printed join strings.
@@ -34,6 +36,8 @@ pub(crate) struct Args {
     machine: MachineFlags,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    changeable: SettingFlags,
 }
 
 impl Args {
@@ -55,7 +59,8 @@ pub(crate) struct MachineFlags {
     /// [default: source address of the route to them].
     #[arg(long, value_name = "IP")]
     advertise_address: Option<PerFamily<IpAddr>>,
-    /// Additional names and IP addresses for the API server's certificate, such as those of a load balancer.
+    /// Additional names and IP addresses for the API server's certificate, such as those of a load balancer. Those of
+    /// `init` apply to all masters.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     tls_san: Vec<String>,
     /// Do not run Pods on this machine.
@@ -110,7 +115,14 @@ pub(crate) async fn run(mut args: Args) -> Result<()> {
     args.settings.cloud = args.settings.cloud.or(CloudProvider::of_new_cluster());
     args.settings.cloud.load()?;
     args.machine.preflight(true).await?;
-    args.first_master()?;
+    let own = args.first_master()?.address;
+    args.settings.changeable = args.changeable.values(&args.machine.tls_san)?;
+    // On a member, the address may be in use by its cluster, and the next step has the better message.
+    if let Some(address) =
+        args.settings.changeable.virtual_address().filter(|_| !files::is_member())
+    {
+        check::ensure_free(address, &[own], args.settings.load_balancer_pool.as_ref()).await?;
+    }
     installation::prepare().await?;
     let created = tokio::select! {
         created = create_and_report(&args) => created,
@@ -172,6 +184,10 @@ async fn create_and_report(args: &Args) -> Result<()> {
     let mut steps = Steps::start();
     let machine = args.first_master()?;
     let (client, masters) = create_cluster(&machine, &args.settings, &mut steps).await?;
+    if let Some(address) = args.settings.changeable.virtual_address() {
+        check::until_served(&machine.kubeconfig("admin"), address).await?;
+        steps.done(format!("virtual address {address}"));
+    }
     let pki = machine.pki();
     let server = retry::requests(|| create(&client, &masters, Some(&pki), JOIN_STRING_TTL)).await?;
     let node = retry::requests(|| create(&client, &masters, None, JOIN_STRING_TTL)).await?;
@@ -186,6 +202,12 @@ async fn create_and_report(args: &Args) -> Result<()> {
         Output::Text => {
             terminal::line(format!("ready in {}: {kubeconfig}", terminal::short(steps.elapsed())));
             terminal::line(format!("  export KUBECONFIG={kubeconfig}; kubectl get nodes\n"));
+            if let Some(endpoint) = args.settings.changeable.endpoints().next() {
+                terminal::line(format!(
+                    "For kubectl on other machines, with {}:\n  trireme kubeconfig\n",
+                    endpoint.url()
+                ));
+            }
             terminal::line(
                 "To add a machine, run the matching command there as root within 24 hours (new ones: trireme token create --print-join-command):",
             );

@@ -22,6 +22,8 @@ use crate::terminal::{self, Output, Steps};
 
 /// Time for the controllers to sign `cluster-info` with a new token.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for the controllers of a new cluster to create `cluster-info` and its Role.
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two checks of the signature.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -99,9 +101,9 @@ pub(crate) struct Discovered {
 }
 
 /// Joins the cluster and prints the result.
-async fn join_and_report(args: &Args, string: JoinString, joined: &mut Joined) -> Result<()> {
+async fn join_and_report(args: &Args, mut string: JoinString, joined: &mut Joined) -> Result<()> {
     let mut steps = Steps::start();
-    let ca_pem = discover(&string).await?;
+    let ca_pem = discover(&mut string).await?;
     steps.done("cluster found, certificate authority verified");
     let machine = args.machine.machine(address::source_address(addresses(&string).next()))?;
     let store_urls = addresses(&string).map(|address| url(address, CLIENT_PORT)).collect();
@@ -121,12 +123,19 @@ async fn join_and_report(args: &Args, string: JoinString, joined: &mut Joined) -
 }
 
 /// Fetches the cluster's certificate authority over an unverified connection and checks it against the join string.
-async fn discover(string: &JoinString) -> Result<String> {
-    let servers = string.servers.iter().map(|url| url.parse()).collect::<Result<Vec<_>, _>>()?;
+/// If the string has endpoints, its masters may be gone, and are replaced by the current ones.
+async fn discover(string: &mut JoinString) -> Result<String> {
+    let servers = string
+        .servers
+        .iter()
+        .chain(&string.endpoints)
+        .map(|url| url.parse())
+        .collect::<Result<Vec<_>, _>>()?;
     let config = client::Config { servers, tls: Tls::Unverified, ..client::Config::default() };
     let client = Client::remote(config)?;
     let token = string.bootstrap_token()?;
-    let end = Instant::now() + SIGNATURE_TIMEOUT;
+    let start = Instant::now();
+    let mut end = start + SIGNATURE_TIMEOUT;
     let info = loop {
         let info = retry::requests(|| async {
             match client.request(Method::GET, CLUSTER_INFO, None).await {
@@ -138,6 +147,13 @@ async fn discover(string: &JoinString) -> Result<String> {
             }
         });
         let info = info.await;
+        let code =
+            info.as_ref().err().and_then(|error| error.downcast_ref()).map(client::Error::code);
+        if matches!(code, Some(403 | 404)) && start.elapsed() < PUBLICATION_TIMEOUT {
+            end = Instant::now() + SIGNATURE_TIMEOUT;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
         let info = info.with_context(|| {
             format!("requesting cluster-info from {}", string.servers.join(", "))
         })?;
@@ -157,8 +173,8 @@ async fn discover(string: &JoinString) -> Result<String> {
     };
     let kubeconfig = info["data"]["kubeconfig"].as_str().unwrap_or_default();
     let config = client::kubeconfig::read(kubeconfig, Path::new("/"));
-    let ca = config.and_then(|config| config.tls.ca_pem());
-    let ca = String::from_utf8(ca.context("ConfigMap kube-public/cluster-info")?)?;
+    let config = config.context("ConfigMap kube-public/cluster-info")?;
+    let ca = String::from_utf8(config.tls.ca_pem()?)?;
     // There are two while the authority is being rotated.
     let mut hashes = stdx::pki::split(&ca).into_iter().map(|one| public_key_hash(one.as_bytes()));
     if !hashes.any(|hash| hash.is_ok_and(|hash| hash == string.ca_hash)) {
@@ -167,6 +183,9 @@ async fn discover(string: &JoinString) -> Result<String> {
              the string is for another cluster",
             string.servers.join(", ")
         );
+    }
+    if !string.endpoints.is_empty() {
+        string.servers = config.servers.iter().map(crate::store::listen_url::url_text).collect();
     }
     Ok(ca)
 }

@@ -37,6 +37,9 @@ pub(crate) struct JoinString {
     /// URLs of the API servers.
     #[serde(rename = "s")]
     pub servers: Vec<String>,
+    /// URLs that outlive those masters: the virtual address, a DNS name, a load balancer.
+    #[serde(rename = "a", default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<String>,
     /// SHA-256 of the authority's public key, hexadecimal, as in kubeadm's `--discovery-token-ca-cert-hash`.
     #[serde(rename = "h")]
     pub ca_hash: String,
@@ -102,6 +105,7 @@ mod tests {
     fn example() -> JoinString {
         JoinString {
             servers: vec!["https://192.0.2.1:6443".to_owned()],
+            endpoints: vec!["https://api.example.test:6443".to_owned()],
             ca_hash: "00ff".to_owned(),
             token: "abcdef.0123456789abcdef".to_owned(),
             role: Role::Server,

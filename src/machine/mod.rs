@@ -11,6 +11,7 @@
 //! All masters are equal once joined: each has the authorities' keys, and every kubeconfig lists all masters.
 
 pub(crate) mod address;
+pub(crate) mod address_change;
 pub(crate) mod files;
 pub(crate) mod forget;
 pub(crate) mod health;
@@ -22,6 +23,7 @@ pub(crate) mod join_string;
 mod node_flags;
 pub(crate) mod pki;
 pub(crate) mod ports;
+pub(crate) mod recover;
 pub(crate) mod rejoin;
 mod removal;
 pub(crate) mod restored_store;
@@ -31,6 +33,7 @@ pub(crate) mod service_command;
 pub(crate) mod settings;
 pub(crate) mod setup;
 mod shared_certificates;
+pub(crate) mod static_pods;
 mod store_files;
 pub(crate) mod store_members;
 pub(crate) mod uninstall;

@@ -108,6 +108,11 @@ impl Authorities {
         issue(&self.store, dir, "client", &client("admin", &[]))
     }
 
+    /// Issues the client certificate of a component such as `kube-scheduler`.
+    pub(crate) fn issue_component(&self, pki: &Path, name: &str, groups: &[&str]) -> Result<()> {
+        issue(&self.cluster, pki, name, &client(&format!("system:{name}"), groups))
+    }
+
     /// Writes a kubeconfig of the administrator.
     pub(crate) fn write_admin_kubeconfig(
         &self,

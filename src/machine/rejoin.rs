@@ -15,7 +15,7 @@ const MEMBER_KEYS: [&str; 3] = ["initial-cluster", "initial-cluster-state", "for
 
 /// Replace this master's copy of the store by that of the other masters.
 ///
-/// For a store that is damaged or deleted, a master that was removed, and after a restore on another master. Pods keep
+/// For a store that is damaged or deleted, a master that was removed, and after a recovery on another master. Pods keep
 /// running, and the previous copy is kept in the data directory. If interrupted, the command can be repeated.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -60,17 +60,7 @@ pub(crate) async fn run(Args { master }: Args) -> Result<()> {
         Service::Server.start()?;
     }
     let (id, members) = added?;
-    let machine = Machine {
-        name: files::own_name()?,
-        address: api.ip(),
-        secondary_address: None,
-        ports: Ports { api: api.port(), ..Ports::default() },
-        tls_san: Vec::new(),
-        dir: files::state(),
-        runs_pods: Service::Node.is_set_up(),
-        node_flags: files::Flags::new(),
-        services: Box::new(System),
-    };
+    let machine = this_master()?;
     // Before the data goes: an empty member with the flags of `init` would found a cluster.
     let path = files::config("server.yaml");
     let cluster = InitialCluster::joined(&machine.name, peer_url, members);
@@ -92,8 +82,24 @@ pub(crate) async fn run(Args { master }: Args) -> Result<()> {
     Ok(())
 }
 
+/// This machine, by its config files.
+pub(super) fn this_master() -> Result<Machine> {
+    let api = health::endpoint(Service::Server)?;
+    Ok(Machine {
+        name: files::own_name()?,
+        address: api.ip(),
+        secondary_address: None,
+        ports: Ports { api: api.port(), ..Ports::default() },
+        tls_san: Vec::new(),
+        dir: files::state(),
+        runs_pods: Service::Node.is_set_up(),
+        node_flags: files::Flags::new(),
+        services: Box::new(System),
+    })
+}
+
 /// Text of `server.yaml` for another initial cluster. Comments are kept if each key to replace has one line.
-fn with_cluster(text: &str, cluster: &InitialCluster) -> Result<String> {
+pub(super) fn with_cluster(text: &str, cluster: &InitialCluster) -> Result<String> {
     let (state, members) = cluster.flags();
     let new = files::Flags::from_iter([
         ("initial-cluster".to_owned(), members.into()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::files::{self, CONFIG_DIR, LOG_DIR, NODE_DIR, RUN_DIR};
 use super::service::Service;
-use super::store_files;
+use super::{static_pods, store_files};
 use crate::dev::cleanup;
 use crate::node::container_runtime::RuntimeFlags;
 use crate::{node, terminal};
@@ -51,6 +51,10 @@ fn runtime_config() -> Result<runtime::Config> {
 
 /// Stops the agent, and then each container with its stop signal and its Pod's grace period.
 pub(super) async fn stop_node() -> Result<()> {
+    // Its end would otherwise start services in the middle of the removal.
+    if let Err(error) = super::service::fault::Injection::end(None).await {
+        terminal::note(format!("  ! fault of a drill not ended: {error:#}"));
+    }
     Service::Node.disable().await.context("stopping the Node service")?;
     // A broken runtime must not prevent its own removal.
     if let Err(error) = stop_containers().await {
@@ -64,16 +68,23 @@ async fn stop_containers() -> Result<()> {
     let Some(runtime) = flags.open_if_used(runtime_config()?)? else { return Ok(()) };
     let (sandboxes, containers) =
         (runtime.list_pod_sandboxes().await?, runtime.list_containers().await?);
-    let stops = containers.iter().map(|container| {
-        let sandbox = sandboxes.iter().find(|sandbox| sandbox.id == container.sandbox);
-        let grace =
-            sandbox.and_then(|sandbox| sandbox.config.labels.get(GRACE_LABEL)?.parse().ok());
-        runtime.stop_container(
-            &container.id,
-            None,
-            grace.map_or(DEFAULT_GRACE, Duration::from_secs),
-        )
-    });
+    // A master needs its own vote to leave the store. Its Pods stop with the Server service.
+    let of_master = sandboxes
+        .iter()
+        .filter(|one| static_pods::is_of_master(&one.config.namespace, &one.config.name));
+    let of_master: Vec<&String> = of_master.map(|sandbox| &sandbox.id).collect();
+    let stops = containers.iter().filter(|container| !of_master.contains(&&container.sandbox)).map(
+        |container| {
+            let sandbox = sandboxes.iter().find(|sandbox| sandbox.id == container.sandbox);
+            let grace =
+                sandbox.and_then(|sandbox| sandbox.config.labels.get(GRACE_LABEL)?.parse().ok());
+            runtime.stop_container(
+                &container.id,
+                None,
+                grace.map_or(DEFAULT_GRACE, Duration::from_secs),
+            )
+        },
+    );
     Ok(futures::future::join_all(stops).await.into_iter().collect::<Result<(), _>>()?)
 }
 
@@ -125,8 +136,13 @@ pub(super) async fn clear(mut kept: Vec<PathBuf>) -> Result<()> {
     }
     cleanup::remove_empty_cgroups(node::CGROUP);
     network::clear().await.context("removing the Pod network")?;
+    crate::api_address::rules::remove()
+        .context("removing the nftables rules of the virtual address")?;
     policy::cleanup().context("removing the nftables rules of network policies")?;
-    proxy::cleanup(proxy::TABLE).context("removing the nftables rules of Services")?;
+    [proxy::TABLE, static_pods::PROXY_TABLE]
+        .into_iter()
+        .try_for_each(proxy::cleanup)
+        .context("removing the nftables rules of Services")?;
     kept.retain(|path| path.symlink_metadata().is_ok());
     let logs = Path::new(NODE_DIR).join("logs");
     if !kept.iter().any(|kept| logs.starts_with(kept) || kept.starts_with(&logs)) {

@@ -1,4 +1,6 @@
-//! Services of a machine: systemd units, or background processes without systemd.
+//! Services of a machine: systemd units, background processes without systemd, or [static Pods](static_pods).
+
+pub(crate) mod fault;
 
 use anyhow::{Context, Result, bail};
 use nix::{
@@ -13,6 +15,7 @@ use std::{
 };
 
 use super::files::{self, CONFIG_DIR, Flags, LOG_DIR, RUN_DIR};
+use super::static_pods::{self, Component};
 
 /// Exists if the machine was booted with systemd.
 const SYSTEMD: &str = "/run/systemd/system";
@@ -57,6 +60,12 @@ impl ServiceManager for System {
     }
 
     fn has_failed(&self, service: Service) -> bool {
+        if service.is_static_pods() {
+            let is_abandoned = || static_pods::is_stopped() || self.has_failed(Service::Node);
+            let has_error =
+                |one: &Component| one.log_tail().is_some_and(|log| final_error(&log).is_some());
+            return static_pods::missing().iter().any(|one| has_error(one) || is_abandoned());
+        }
         match Path::new(SYSTEMD).exists() {
             // systemd restarts the service for ever, so its unit is seldom `failed`.
             true => matches!(service.property("SubState").as_str(), "failed" | "auto-restart"),
@@ -89,6 +98,10 @@ impl Service {
         }
     }
 
+    fn is_static_pods(self) -> bool {
+        self == Self::Server && static_pods::is_enabled()
+    }
+
     fn unit(self) -> String {
         format!("trireme-{}.service", self.command())
     }
@@ -113,6 +126,9 @@ impl Service {
 
     /// Command that shows the log of the service.
     pub(super) fn log_command(self) -> String {
+        if self.is_static_pods() {
+            return "tail /var/log/pods/kube-system_{etcd,kube}-*/*/*.log".to_owned();
+        }
         if Path::new(SYSTEMD).exists() {
             format!("journalctl -u {}", self.unit())
         } else {
@@ -122,6 +138,10 @@ impl Service {
 
     /// Starts the service, now and at boot.
     pub(super) fn start(self) -> Result<()> {
+        if self.is_static_pods() {
+            static_pods::start()?;
+            return if Self::Node.is_running() { Ok(()) } else { Self::Node.start() };
+        }
         let program = std::env::current_exe().context("finding the path of this program")?;
         if Path::new(SYSTEMD).exists() { self.enable(&program) } else { self.spawn(&program) }
     }
@@ -200,6 +220,10 @@ impl Service {
 
     /// Whether the service is running, or about to be restarted.
     pub(super) fn is_running(self) -> bool {
+        if self.is_static_pods() {
+            return static_pods::missing() != Component::MASTER
+                || (self.is_set_up() && !static_pods::is_stopped() && Self::Node.is_running());
+        }
         match Path::new(SYSTEMD).exists() {
             true => matches!(
                 self.property("ActiveState").as_str(),
@@ -222,6 +246,15 @@ impl Service {
 
     /// Error with which the service exited, unless it has logged something since.
     pub(super) fn exit_reason(self) -> Option<String> {
+        if self.is_static_pods() {
+            let reason = |one: Component| {
+                Some(format!("{}: {}", one.name(), final_error(&one.log_tail()?)?))
+            };
+            return static_pods::missing()
+                .into_iter()
+                .find_map(reason)
+                .or_else(|| Some(format!("node: {}", Self::Node.exit_reason()?)));
+        }
         let (lines, unit) = (format!("-n{MAX_ERROR_LINES}"), self.unit());
         let log = match Path::new(SYSTEMD).exists() {
             true => output(
@@ -234,6 +267,9 @@ impl Service {
 
     /// Whether the service is running, and not merely being retried after an error.
     pub(super) fn is_up(self) -> bool {
+        if self.is_static_pods() {
+            return static_pods::missing().is_empty();
+        }
         if !Path::new(SYSTEMD).exists() {
             return self.is_running();
         }
@@ -246,14 +282,39 @@ impl Service {
 
     /// Stops the service until it is started again or the machine reboots.
     pub(super) async fn stop(self) -> Result<()> {
+        if self.is_static_pods() {
+            return static_pods::stop().await;
+        }
         match Path::new(SYSTEMD).exists() {
             true => systemctl(&["stop", &self.unit()]),
             false => self.terminate().await,
         }
     }
 
+    /// Stops the service as a crash would. Without a quorum, a server would wait for its open requests to time out.
+    pub(super) async fn kill(self) -> Result<()> {
+        let pids: Vec<Pid> = if self.is_static_pods() {
+            static_pods::hold()?;
+            Component::MASTER.into_iter().filter_map(Component::process).collect()
+        } else if Path::new(SYSTEMD).exists() {
+            self.property("MainPID").parse().into_iter().map(Pid::from_raw).collect()
+        } else {
+            self.process().into_iter().collect()
+        };
+        // 0 stands for no process, and to `kill` for the caller's group.
+        for pid in pids.into_iter().filter(|pid| pid.as_raw() > 0) {
+            if kill(pid, Signal::SIGKILL).is_ok() {
+                stdx::wait::holds(STOP_TIMEOUT, || has_exited(pid)).await;
+            }
+        }
+        self.stop().await
+    }
+
     /// Stops and disables the service.
     pub(super) async fn disable(self) -> Result<()> {
+        if self.is_static_pods() {
+            static_pods::stop().await?;
+        }
         if Path::new(SYSTEMD).exists() {
             let unit = self.unit();
             let known = Command::new("systemctl").args(["cat", &unit]).output();

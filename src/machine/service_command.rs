@@ -50,6 +50,10 @@ pub(crate) async fn run(Args { action }: Args) -> Result<()> {
         store_files::forbid_new_cluster()?;
     }
     services.retain(|service| action != Action::TryRestart || service.is_running());
+    if super::static_pods::is_enabled() {
+        // The node first: it makes the image of the new program.
+        services.reverse();
+    }
     for service in &services {
         if action != Action::Start || System.has_failed(*service) {
             service.stop().await?;

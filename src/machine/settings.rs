@@ -47,6 +47,10 @@ pub(crate) struct Settings {
     /// Failure detection timeouts: fast, or upstream for the Kubernetes defaults.
     #[arg(long, default_value = "upstream", value_parser = ["fast", "upstream"])]
     pub profile: String,
+    /// Run store, API server, scheduler, controllers and service proxy as static Pods, on all machines.
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub static_pods: bool,
     /// Addons to disable: dns, local-storage, …
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     #[serde(default)]
@@ -56,6 +60,10 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "LIST")]
     #[serde(skip)]
     pub load_balancer_pool: Option<cloud::metal::Pool>,
+    /// First values of the settings that can change.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub changeable: crate::settings::stored::Values,
     #[arg(skip)]
     #[serde(default, skip_serializing_if = "Flags::is_empty")]
     node_network: Flags,
@@ -106,6 +114,7 @@ impl Settings {
 
     /// Stores the settings in the cluster for machines that join.
     pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
+        self.changeable.write(client).await?;
         if let Some(pool) = &self.load_balancer_pool {
             match client.create(&cloud::metal::config_map(pool)).await {
                 Err(error) if error.is_already_exists() => {}

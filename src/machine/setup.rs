@@ -109,6 +109,11 @@ impl Machine {
         settings: &Settings,
         other_masters: &[String],
     ) -> Result<Authorities> {
+        anyhow::ensure!(
+            self.runs_pods || !settings.static_pods,
+            "a master of static Pods needs its node: instead of --no-node, use \
+             --register-with-taints=node-role.kubernetes.io/control-plane:NoSchedule"
+        );
         let (ips, dns_names): (Vec<String>, Vec<String>) =
             self.tls_san.iter().cloned().partition(|name| name.parse::<IpAddr>().is_ok());
         let ips = ips.iter().filter_map(|ip| ip.parse().ok());
@@ -146,6 +151,15 @@ impl Machine {
             "initial-cluster": members,
             "initial-cluster-state": state,
         });
+        if settings.static_pods {
+            let admin = client::kubeconfig::load(&self.kubeconfig("admin"))?;
+            self.write_bootstrap_kubeconfig(
+                &String::from_utf8(admin.tls.ca_pem()?)?,
+                admin.servers,
+                None,
+            )?;
+            self.start_node(settings)?;
+        }
         self.services.start(Service::Server, merge(own, settings.server_flags()))
     }
 
@@ -159,7 +173,9 @@ impl Machine {
         if settings.cloud.initializes_nodes() {
             own["cloud-provider"] = json!("external");
         }
-        if self.pki().join("apiserver.crt").exists() {
+        if settings.static_pods {
+            own["static-pods"] = json!(true);
+        } else if self.pki().join("apiserver.crt").exists() {
             let memory = nix::sys::sysinfo::sysinfo().map_or(0, |info| info.ram_total());
             own["kube-reserved"] = json!(master_reservation(memory));
         }
@@ -167,6 +183,24 @@ impl Machine {
         flags.extend(settings.node_network());
         flags.extend(self.node_flags.clone());
         self.services.start(Service::Node, flags)
+    }
+
+    fn write_bootstrap_kubeconfig(
+        &self,
+        ca_pem: &str,
+        servers: Vec<url::Url>,
+        token: Option<String>,
+    ) -> Result<()> {
+        let contents = client::kubeconfig::Contents {
+            cluster: "trireme".to_owned(),
+            servers,
+            user: BOOTSTRAP_USER.to_owned(),
+            ca_pem: ca_pem.to_owned(),
+            identity: None,
+            token,
+        };
+        contents.write(&self.kubeconfig("bootstrap-kubelet"))?;
+        Ok(())
     }
 
     /// Starts a new node and waits until it is Ready. Its certificates are requested with the token; a master, which
@@ -178,16 +212,12 @@ impl Machine {
         servers: &[String],
         token: Option<String>,
     ) -> Result<()> {
-        let contents = client::kubeconfig::Contents {
-            cluster: "trireme".to_owned(),
-            servers: servers.iter().map(|url| url.parse()).collect::<Result<_, _>>()?,
-            user: BOOTSTRAP_USER.to_owned(),
-            ca_pem: ca_pem.to_owned(),
-            identity: None,
-            token,
-        };
-        contents.write(&self.kubeconfig("bootstrap-kubelet"))?;
-        self.start_node(settings)?;
+        // The node of a master of static Pods has started before it.
+        if token.is_some() || !settings.static_pods {
+            let servers = servers.iter().map(|url| url.parse()).collect::<Result<_, _>>()?;
+            self.write_bootstrap_kubeconfig(ca_pem, servers, token)?;
+            self.start_node(settings)?;
+        }
         // The agent serves logs and exec only once its serving certificate is issued.
         self.until(Service::Node, async || has_serving_certificate(&self.pki())).await?;
         self.until_node_ready(settings, &Client::from_kubeconfig(self.kubeconfig("kubelet"))?).await

@@ -3,11 +3,10 @@
 use anyhow::{Context, Result};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
+use store::recovery::{self, MEMBER_DIRS, Replacement, Successor};
 
 use super::files;
 
-/// Directories of a member in its data directory.
-const MEMBER_DIRS: [&str; 2] = ["raft", "store"];
 /// Prefix of the directories with previous stores.
 const REPLACED: &str = "replaced-";
 
@@ -63,14 +62,45 @@ pub(super) fn forbid_new_cluster() -> Result<()> {
     files::write(&path, edited.as_bytes())
 }
 
+/// Name for a new directory with replaced data.
+pub(super) fn unused_name(dir: &Path) -> Result<String> {
+    let mut names = (jiff::Timestamp::now().as_second()..).map(|time| format!("{REPLACED}{time}"));
+    names.find(|name| !dir.join(name).exists()).context("no free directory name")
+}
+
+/// A cluster of this master alone, with the data of a snapshot.
+pub(super) fn successor(snapshot: PathBuf) -> Result<Successor> {
+    let (name, peer_url) =
+        (files::own_name()?, peer_url(&files::read_flags("server")?)?.to_owned());
+    Ok(Successor {
+        snapshot,
+        skip_hash_check: false,
+        name,
+        peer_url,
+        predecessors: Vec::new(),
+        known_revision: 0,
+    })
+}
+
+/// Replaces the current store, and returns its new directory; `None` if there was no store.
+pub(super) async fn replace(
+    replacement: Replacement,
+    successor: Successor,
+) -> Result<Option<PathBuf>> {
+    recovery::build(&replacement, successor).await?;
+    let name = unused_name(replacement.data_dir())?;
+    let aside = replacement.data_dir().join(&name);
+    replacement.commit(&name).context("replacing the store")?;
+    Ok(aside.exists().then_some(aside))
+}
+
 /// Moves the current store to a new directory, and returns that; `None` without a store.
 pub(super) fn set_aside(dir: &Path) -> Result<Option<PathBuf>> {
+    recovery::undo_interrupted(dir).with_context(|| dir.display().to_string())?;
     if existing(dir).is_none() {
         return Ok(None);
     }
-    let mut names =
-        (jiff::Timestamp::now().as_second()..).map(|time| dir.join(format!("{REPLACED}{time}")));
-    let aside = names.find(|path| !path.exists()).context("no free directory name")?;
+    let aside = dir.join(unused_name(dir)?);
     stdx::file::create_private_dir(&aside)
         .with_context(|| format!("creating {}", aside.display()))?;
     move_member(dir, &aside)?;
@@ -78,7 +108,7 @@ pub(super) fn set_aside(dir: &Path) -> Result<Option<PathBuf>> {
 }
 
 /// Moves a member from one data directory to another.
-pub(super) fn move_member(from: &Path, to: &Path) -> Result<()> {
+fn move_member(from: &Path, to: &Path) -> Result<()> {
     for (from, to) in MEMBER_DIRS.map(|name| (from.join(name), to.join(name))) {
         if has_content(&from) {
             std::fs::rename(&from, &to).with_context(|| {

@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
 };
 use std::{path::Path, time::Duration};
 use stdx::{FailureLog, backoff::Backoff};
@@ -28,6 +29,27 @@ pub(crate) fn with_tls(endpoint: Endpoint, tls: ClientTlsConfig) -> Result<Endpo
     Ok(endpoint.tls_config(tls)?)
 }
 
+/// Connection to the first reachable URL.
+pub(super) async fn channel(dir: &Path, urls: &[String]) -> Result<Channel> {
+    let read = |name: &str| {
+        let path = dir.join(name);
+        std::fs::read(&path).with_context(|| format!("reading {}", path.display()))
+    };
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+        .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
+    let mut failed = None;
+    for url in urls {
+        let endpoint = with_tls(Endpoint::from_shared(url.clone())?, tls.clone())?;
+        match endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await {
+            Ok(channel) => return Ok(channel),
+            Err(error) => failed = Some(anyhow::Error::new(error).context(url.clone())),
+        }
+    }
+    let failed = failed.context("no master is known")?;
+    Err(failed.context("connecting to the store of another master (port 2379)"))
+}
+
 /// Membership client of a store.
 pub(crate) struct StoreMembers {
     client: Client,
@@ -36,23 +58,7 @@ pub(crate) struct StoreMembers {
 impl StoreMembers {
     /// Connects to the first reachable URL, with the client certificate of a directory.
     pub(crate) async fn connect(dir: &Path, urls: &[String]) -> Result<Self> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            std::fs::read(&path).with_context(|| format!("reading {}", path.display()))
-        };
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read("ca.crt")?))
-            .identity(Identity::from_pem(read("client.crt")?, read("client.key")?));
-        let mut failed = None;
-        for url in urls {
-            let endpoint = with_tls(Endpoint::from_shared(url.clone())?, tls.clone())?;
-            match endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect().await {
-                Ok(channel) => return Ok(Self { client: ClusterClient::new(channel) }),
-                Err(error) => failed = Some(anyhow::Error::new(error).context(url.clone())),
-            }
-        }
-        let failed = failed.context("no master is known")?;
-        Err(failed.context("connecting to the store of another master (port 2379)"))
+        Ok(Self { client: ClusterClient::new(channel(dir, urls).await?) })
     }
 
     /// Linearizable member list.
@@ -65,6 +71,21 @@ impl StoreMembers {
     pub(crate) async fn known(&mut self) -> Result<Vec<Member>> {
         let request = MemberListRequest { linearizable: false };
         Ok(self.client.member_list(request).await?.into_inner().members)
+    }
+
+    /// ID of the member that responds, and its list of members.
+    pub(super) async fn own_view(&mut self) -> Result<(u64, Vec<Member>)> {
+        let list =
+            self.client.member_list(MemberListRequest { linearizable: false }).await?.into_inner();
+        Ok((list.header.context("the member list has no header")?.member_id, list.members))
+    }
+
+    /// Changes the peer URL of a member, without retries.
+    pub(super) async fn update(&mut self, id: u64, peer_url: &str) -> Result<()> {
+        self.client
+            .member_update(MemberUpdateRequest { id, peer_urls: vec![peer_url.to_owned()] })
+            .await?;
+        Ok(())
     }
 
     /// Adds a learner; returns its ID and all members. An existing member with the same peer URL is replaced.

@@ -11,12 +11,15 @@ use crate::{status, target_cluster};
 /// Timeout for leaving the cluster, which may be unreachable.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Remove this machine from its cluster and delete everything except the program.
+/// Remove this machine from its cluster and delete everything except the program and the backups.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Data to keep: volumes (PersistentVolumes on this machine), images, store, logs.
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     keep: Vec<Keep>,
+    /// Delete the backups on this machine too.
+    #[arg(long)]
+    delete_backups: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
@@ -43,6 +46,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "  ! files from before the interrupted `init` or `join` stay; a second run deletes them",
         );
     }
+    // After an interrupted recovery, the store may be in pieces.
+    if args.keep.contains(&Keep::Store) {
+        store::recovery::undo_interrupted(&files::state())?;
+    }
+    let backups = crate::backup::places::backups_in(&files::state());
+    kept.extend((!args.delete_backups).then(|| backups.clone()));
     kept.extend(args.keep.into_iter().flat_map(Keep::paths));
     let mut steps = Steps::start();
     // First: a running agent would register its deleted Node again, and Pods would be replaced while they run.
@@ -59,6 +68,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     removal::clear(kept).await?;
     steps.done("containers, network and files removed");
+    if !args.delete_backups && backups.exists() {
+        terminal::note(format!(
+            "  ! {} stays, with the cluster's keys and Secrets; --delete-backups deletes it",
+            backups.display()
+        ));
+    }
     Ok(())
 }
 

@@ -32,6 +32,7 @@ use url::Url;
 
 pub(crate) use self::cluster_info::BOOTSTRAP_USER;
 use self::request::{Purpose, Rejected};
+use crate::certificate_metrics::{self, CLIENT_RENEWAL_ERRORS, SERVER_RENEWAL_ERRORS};
 
 /// Group of all nodes.
 const NODES_GROUP: &str = "system:nodes";
@@ -165,6 +166,11 @@ impl Certificates {
 
     /// Renews certificates until shutdown.
     pub(crate) async fn keep(self, shutdown: Shutdown) -> Result<()> {
+        certificate_metrics::report_node(
+            self.settings.kubeconfig.clone(),
+            self.serving_files().0,
+            &shutdown,
+        );
         let mut backoff = RETRY_BACKOFF;
         let mut failures = stdx::FailureLog::new("certificate renewal");
         let mut info_failures = cluster_info::failure_log();
@@ -199,7 +205,9 @@ impl Certificates {
         match self.state_of(&self.settings.kubeconfig)? {
             State::Good(until) => next = next.min(until),
             State::Due | State::Missing => {
-                self.renew_client().await.context("client certificate of this node")?;
+                let renewed =
+                    self.renew_client().await.inspect_err(|_| CLIENT_RENEWAL_ERRORS.inc());
+                renewed.context("client certificate of this node")?;
             }
         }
         if let Some(path) = &self.settings.proxy_kubeconfig {
@@ -214,7 +222,9 @@ impl Certificates {
         match self.state_of_serving()? {
             State::Good(until) => next = next.min(until),
             State::Due | State::Missing => {
-                self.renew_serving().await.context("serving certificate of this node")?;
+                let renewed =
+                    self.renew_serving().await.inspect_err(|_| SERVER_RENEWAL_ERRORS.inc());
+                renewed.context("serving certificate of this node")?;
             }
         }
         self.renew_recovery().await.context("recovery certificate of this node")?;
@@ -256,8 +266,13 @@ impl Certificates {
         let (cert, _, ca) = self.serving_files();
         let (pem, ca) = (std::fs::read(&cert), std::fs::read(&ca));
         let (pem, ca) = (pem.with_context(|| cert.display().to_string())?, ca.unwrap_or_default());
-        if Certificate::from_pem(&pem)?.common_name == TEMPORARY {
+        let Certificate { common_name, ips, .. } = Certificate::from_pem(&pem)?;
+        if common_name == TEMPORARY {
             return Ok(State::Missing);
+        }
+        let has_moved = !ips.is_empty() && !ips.contains(&self.settings.ip.primary());
+        if has_moved && issuer_index(&ca, &pem).is_some() {
+            return Ok(State::Due);
         }
         self.renewal_state(&pem, &ca)
     }

@@ -43,7 +43,7 @@ impl Verdict {
             let responding = voters().filter(|member| !member.id.is_empty()).count();
             problems.push(Problem::new(
                 "nothing can be read or changed until a majority of the masters reach each other",
-                "if the others are lost for good, follow \"Lost majority\" in docs/guides/high-availability.md",
+                "if the others are lost for good, run on a survivor: trireme recover",
             ));
             let summary = format!(
                 "no quorum: {responding} of {total} masters respond, {} needed",

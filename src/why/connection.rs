@@ -16,10 +16,10 @@ use crate::terminal::{self, Output};
 #[derive(Debug, clap::Args)]
 pub(super) struct Question {
     /// Source: a Pod as NAME or NAMESPACE/NAME, or an IP address.
-    #[arg(long, value_name = "POD")]
+    #[arg(long, value_name = "POD", required = false, requires = "to")]
     from: String,
     /// Destination: a Pod or an IP address, and the number or name of a port.
-    #[arg(long, value_name = "POD:PORT")]
+    #[arg(long, value_name = "POD:PORT", required = false, requires = "from")]
     to: String,
     /// Transport protocol.
     #[arg(long, default_value = "TCP", value_parser = ["TCP", "UDP", "SCTP"], ignore_case = true)]

@@ -28,8 +28,13 @@ pub fn registry() -> &'static Registry {
 
 /// The metrics of the registry and `process_*`, in the Prometheus text format.
 pub fn encode() -> String {
+    encode_where(&|_| true)
+}
+
+/// Like [`encode`], with the families that a port selects by name, for a process with several components.
+pub fn encode_where(is_selected: &dyn Fn(&str) -> bool) -> String {
     let mut text = Exposition::default();
-    text.registry(registry());
+    text.registry(registry(), is_selected);
     process::collect(&mut text);
     text.finish()
 }
@@ -37,6 +42,21 @@ pub fn encode() -> String {
 /// Registers a counter without labels.
 pub fn counter(name: &str, help: &str) -> IntCounter {
     register(IntCounter::new(name, help))
+}
+
+/// Registers a gauge without labels.
+pub fn gauge(name: &str, help: &str) -> IntGauge {
+    register(IntGauge::new(name, help))
+}
+
+/// Registers a histogram without labels.
+pub fn histogram(name: &str, help: &str, bounds: &[f64]) -> Histogram {
+    register(Histogram::with_opts(HistogramOpts::new(name, help).buckets(bounds.to_vec())))
+}
+
+/// Upper bounds of which each is `factor` times the one before.
+pub fn exponential_bounds(first: f64, factor: f64, count: usize) -> Vec<f64> {
+    std::iter::successors(Some(first), |bound| Some(bound * factor)).take(count).collect()
 }
 
 /// Registers a family of counters.

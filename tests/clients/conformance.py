@@ -4,6 +4,7 @@ Each suite gets a new cluster. The results of single tests are kept in `conforma
 """
 
 import collections
+import contextlib
 import hashlib
 import itertools
 import json
@@ -11,6 +12,7 @@ import os
 import re
 import subprocess
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -30,6 +32,10 @@ class Suite:
     files: tuple[str, ...] = ()
     # Further flags of `trireme dev`.
     flags: tuple[str, ...] = ()
+    # Its tests expect /var/lib/kubelet and /var/run/cdi on every node.
+    uses_node_paths: bool = False
+    # Expression of the names of tests that are left out.
+    skipped: str = ""
 
 
 SUITES = {
@@ -39,6 +45,16 @@ SUITES = {
     "policy": Suite(
         "!(Feature: containsAny SCTPConnectivity)",
         files=("netpol/network_policy.go", "netpol/network_policy_api.go"),
+    ),
+    "gangs": Suite(
+        "FeatureGate: containsAny GenericWorkload",
+        files=("scheduling/gang_scheduling.go", "scheduling/workload.go", "scheduling/workload_aware_preemption.go"),
+    ),
+    "dra": Suite(
+        "DRA && !Conformance && !(Feature: containsAny OffByDefault)",
+        uses_node_paths=True,
+        # Kubernetes doesn't serve these versions by default either.
+        skipped="with v1beta[12] API",
     ),
     "dual-stack": Suite(
         "!(Feature: containsAny SCTPConnectivity)",
@@ -80,7 +96,7 @@ def prepare(cache: str) -> str | None:
         return missing
     print("==> building Kubernetes' tests and their images (a first build takes several minutes)", flush=True)
     build = Path(__file__).parent / "../oracles/build.sh"
-    subprocess.run([build, "etcd", "kubectl", "e2e"], stdout=subprocess.DEVNULL, check=True)
+    subprocess.run([build, "etcd", "kubectl", "e2e", "sample-device-plugin"], stdout=subprocess.DEVNULL, check=True)
     if not (images(cache) / conformance_images.INDEX).exists():
         locate = ["go", "list", "-m", "-f", "{{.Dir}}", "k8s.io/kubernetes"]
         sources = Path(subprocess.check_output(locate, cwd=ORACLES / "kube", text=True).strip())
@@ -108,13 +124,16 @@ def run_suite(context: Context, name: str) -> collections.Counter[str]:
     selection = [f"--label-filter={suite.labels}", *(f"--focus-file={file}" for file in suite.files)]
     selection += [f"--focus={re.escape(part)}" for part in context.arguments.filter.split("|") if part]
     selection += [f"--skip={re.escape(test)}$" for test, result in results.items() if result == "passed"]
+    selection += [f"--skip={suite.skipped}"] if suite.skipped else []
     # The report of a run doesn't tell tests that were left out from those that it never reached.
     start(context, ["--dry-run", *selection], []).wait()
     selected = [test for test, spec in read_report(context).items() if spec["State"] == "passed"]
     if not selected:
         return collections.Counter()
     print(f"==> {name}: {len(selected)} tests; their output: {context.directory}/output.txt", flush=True)
-    with Cluster(context, nodes=2, flags=[*FLAGS, *suite.flags]) as cluster:
+    with Cluster(context, nodes=2, flags=[*FLAGS, *suite.flags]) as cluster, contextlib.ExitStack() as nodes:
+        for node in ("node-1", "node-2") if suite.uses_node_paths else ():
+            nodes.enter_context(with_own_var(cluster, node))
         conformance_registry.serve(images(context.cache), Path(cluster.directory))
         limits = [f"--procs={context.arguments.processes}", f"--timeout={context.arguments.minutes}m"]
         tests = start(context, [*limits, *selection], [f"--kubeconfig={cluster.environment['KUBECONFIG']}"])
@@ -125,6 +144,25 @@ def run_suite(context: Context, name: str) -> collections.Counter[str]:
     counts = collections.Counter(found.values())
     print(f"==> {name}: of {len(selected)} tests,", ", ".join(f"{n} {result}" for result, n in counts.most_common()))
     return counts
+
+
+@contextlib.contextmanager
+def with_own_var(cluster: Cluster, node: str) -> Iterator[None]:
+    """Runs a node in a mount namespace with an empty /var: those of a dev cluster share the machine's."""
+    home = Path(cluster.directory, node)
+    lines = subprocess.check_output(["ps", "-ww", "-o", "args=", "--ppid", str(cluster.process.pid)], text=True)
+    line = next(line for line in lines.splitlines() if f"--config={home}/" in line)
+    command = [one for one in line.split() if not one.startswith("--die-with")]
+    cluster.host("stop", node)
+    script = 'mount -t tmpfs none /var && mkdir /var/lib /var/run && exec "$@" --kubelet-dir=/var/lib/kubelet'
+    with open(home / "own-var.log", "wb") as log:
+        process = subprocess.Popen(["unshare", "--mount", "sh", "-c", script, "-", *command], stdout=log, stderr=log)
+    try:
+        cluster.until(f"{node} runs", Path(f"/proc/{process.pid}/root/var/lib/kubelet/plugins_registry").exists)
+        yield
+    finally:
+        process.terminate()
+        process.wait()
 
 
 def start(context: Context, options: list[str], test_options: list[str]) -> subprocess.Popen:

@@ -31,6 +31,46 @@ int main(int count, char **arguments, char **environment) {
   return execv("/bin/busybox", arguments);
 }
 """
+# The DRA tests run their driver in their own process. In this mode of csi-driver-host-path, the only one that they use,
+# each connection of the agent to a Unix socket is paired with one that the driver has made through port forwarding.
+SOCKET_PROXY = r"""#include <err.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/un.h>
+#include <unistd.h>
+int listening(int family, void *address, int size) {
+  int fd = socket(family, SOCK_STREAM, 0);
+  if (bind(fd, address, size) || listen(fd, 64)) err(1, "listen");
+  return fd;
+}
+int relay(int one, int other) {
+  char buffer[16384];
+  for (struct pollfd ends[] = {{one, POLLIN}, {other, POLLIN}}; poll(ends, 2, -1) > 0;) {
+    int from = !ends[0].revents, size = read(ends[from].fd, buffer, sizeof buffer);
+    if (size <= 0 || write(ends[!from].fd, buffer, size) != size) break;
+  }
+  return 0;
+}
+int main(int count, char **arguments) {
+  struct sockaddr_un path = {AF_UNIX};
+  int port = 0;
+  while (*++arguments) {
+    sscanf(*arguments, "--endpoint=%107s", path.sun_path);
+    sscanf(*arguments, "--proxy-endpoint=tcp://:%d", &port);
+  }
+  struct sockaddr_in address = {AF_INET, htons(port)};
+  int drivers = listening(AF_INET, &address, sizeof address);
+  unlink(path.sun_path);
+  int agents = listening(AF_UNIX, &path, sizeof path);
+  for (signal(SIGCHLD, SIG_IGN);;) {
+    int agent = accept(agents, 0, 0), driver = accept(drivers, 0, 0);
+    if (!fork()) return relay(agent, driver);
+    close(agent), close(driver);
+  }
+}
+"""
 AGNHOST = {"Entrypoint": ["/agnhost"], "Cmd": ["pause"], "WorkingDir": "/"}
 WEB = {**AGNHOST, "Cmd": ["test-webserver"]}
 # By the last part of an image's name: its layers from the lowest, and its configuration.
@@ -44,6 +84,8 @@ IMAGES = {
     "busybox": (["busybox"], {"Cmd": ["sh"]}),
     "nonewprivs": (["busybox", "nonewprivs"], {"Cmd": ["nnp"]}),
     "sample-apiserver": (["busybox", "sample-apiserver"], {"Entrypoint": ["/sample-apiserver"]}),
+    "sample-device-plugin": (["busybox", "sample-device-plugin"], {"Entrypoint": ["/sample-device-plugin"]}),
+    "hostpathplugin": (["busybox", "hostpathplugin"], {"Entrypoint": ["/hostpathplugin"]}),
     "etcd": (["busybox", "etcd"], {"Cmd": ["etcd"]}),
     "pause": (["pause"], {"Entrypoint": ["/pause"], "User": "65535:65535"}),
 }
@@ -75,10 +117,14 @@ def build(sources: Path, programs: Path, references: list[str], store: Path) -> 
         write(roots / "nginx/etc/nginx/nginx.conf", NGINX)
         copy(programs / "nonewprivs", roots / "nonewprivs/usr/local/bin/nnp").chmod(0o6755)
         copy(programs / "sample-apiserver", roots / "sample-apiserver/sample-apiserver")
+        copy(programs / "sample-device-plugin", roots / "sample-device-plugin/sample-device-plugin")
+        compile_c(SOCKET_PROXY, roots / "hostpathplugin/hostpathplugin")
         copy(programs / "etcd", roots / "etcd/usr/local/bin/etcd")
         layers = {root.name: layer(store, root) for root in roots.iterdir()}
     index = {}
-    for reference in references:
+    # The tests' list of images has another tag than this manifest.
+    plugin = (sources / "test/e2e/testing-manifests/sample-device-plugin/sample-device-plugin.yaml").read_text()
+    for reference in [*references, *re.findall(r"image: (\S+)", plugin)]:
         if base_name(reference) in IMAGES:
             parts, config = IMAGES[base_name(reference)]
             # Tests change an image's tag and expect another image.

@@ -205,7 +205,7 @@ def cluster_starts_at_boot(machine):
 
 
 def uninstall_leaves_nothing(machine):
-    machine.run('trireme uninstall --yes')
+    machine.run('trireme uninstall --yes --delete-backups')
     assert not os.path.exists(os.path.join(machine.root, 'var/lib/trireme'))
     assert 'trireme' not in machine.run('systemctl list-units --plain --no-legend "trireme*"')
     machine.run('apt-get remove -y trireme')

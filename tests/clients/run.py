@@ -41,6 +41,7 @@ PROGRAMS = {
     'ingress': 'the Ingress example: Traefik behind a load balancer',
     'aws': 'the provider aws against an emulator',
     'gatekeeper': 'Gatekeeper: a policy for Pods',
+    'kueue': 'Kueue: Jobs that are gangs wait for quota',
     'opa': 'Open Policy Agent as an admission webhook',
     'external_cloud': "upstream's cloud controller manager for AWS, against an emulator",
     'debian': 'the package on a bare Debian with its systemd',

@@ -16,6 +16,8 @@ import values
 from facts import Facts, Object
 
 OBJECTS = pathlib.Path(__file__).resolve().parent / 'objects.jsonl'
+# First seed of the beta resources. They are apart, so that the rare seeds keep their requests.
+BETA_SEEDS = 1_000_000_000
 NAMESPACE = 'differ'
 JSON, YAML = 'application/json', 'application/yaml'
 PATCHES = {'merge': 'application/merge-patch+json', 'strategic': 'application/strategic-merge-patch+json',
@@ -79,7 +81,7 @@ class Generator:
     def request(self, seed: int) -> Request:
         """The request of a seed."""
         rng = random.Random(seed)
-        at = rng.choice(self.resources)
+        at = rng.choice([at for at in self.resources if ('beta' in at) == (seed >= BETA_SEEDS)] or self.resources)
         resource = self.facts.resources[at]
         verbs = {'create': 50, 'update': 20 if 'update' in resource['verbs'] else 0, 'patch': 18 if 'patch' in resource['verbs'] else 0,
                  'status': 8 if any(s['name'] == 'status' and 'update' in s['verbs'] for s in resource['subs']) else 0,

@@ -84,7 +84,7 @@ def main() -> None:
     packages = {}
     lines = []
     for ty in Facts().types:
-        match = re.fullmatch(r'io\.k8s\.(?:api|apiextensions-apiserver\.pkg\.apis)\.(\w+)\.(v\d)\.(\w+)', ty.get('n', ''))
+        match = re.fullmatch(r'io\.k8s\.(?:api|apiextensions-apiserver\.pkg\.apis)\.(\w+)\.(v\d(?:beta\d)?)\.(\w+)', ty.get('n', ''))
         if not match or ty['k'] != 's':
             continue
         group, version, name = match.groups()

@@ -23,7 +23,7 @@ import compare
 import exceptions
 import servers
 from facts import Object
-from generator import Generator, Request
+from generator import BETA_SEEDS, Generator, Request
 from servers import Response, Server
 from shrink import shrink
 
@@ -162,8 +162,9 @@ def compare_servers(arguments: argparse.Namespace) -> bool:
 
 def record(arguments: argparse.Namespace) -> bool:
     rare = json.loads(SEEDS.read_text())['rare'] if arguments.answers == ANSWERS else []
+    beta = range(BETA_SEEDS, BETA_SEEDS + arguments.seeds // 10)
     with servers.Processes() as home:
-        write(arguments.answers, ask(servers.start_real(home), arguments, rare))
+        write(arguments.answers, ask(servers.start_real(home), arguments, [*rare, *beta]))
     return True
 
 

@@ -197,7 +197,8 @@ def start_real(processes: Processes, users: Sequence[str] = ()) -> Server:
     processes.start('kube-apiserver', ORACLES / 'kube-apiserver', f'--etcd-servers={urls[0]}', '--service-cluster-ip-range=10.96.0.0/16', f'--secure-port={api}', '--bind-address=127.0.0.1',
                     '--cert-dir=certs', '--service-account-issuer=https://kubernetes.default.svc.cluster.local', '--service-account-signing-key-file=sa.key',
                     '--service-account-key-file=sa.pub', '--authorization-mode=Node,RBAC', '--token-auth-file=tokens', '--enable-admission-plugins=NodeRestriction',
-                    '--allow-privileged=true')
+                    '--allow-privileged=true', '--feature-gates=GenericWorkload=true',
+                    '--runtime-config=scheduling.k8s.io/v1beta1=true')
     return processes.wait_until_ready(Server(api, token), 'kube-apiserver')
 
 

@@ -6,6 +6,8 @@ set -euo pipefail
 BIN=${ORACLES:-$HOME/.cache/trireme-oracles}/bin
 verb=${1:?up or down}; dir=${2:?a directory}; port=${3:-16443}
 [[ $verb = up || $verb = down ]] || { echo "error: $verb is neither up nor down" >&2; exit 2; }
+# Trireme has PodGroups by default.
+gates=--feature-gates=GenericWorkload=true
 umask 077
 mkdir -p "$dir"; cd "$dir"
 down() {  # and wait for the ports to be free
@@ -37,6 +39,7 @@ fi
 "$BIN/kube-apiserver" --etcd-servers="$ETCD_ENDPOINTS" --service-cluster-ip-range=10.96.0.0/16 --secure-port="$port" --bind-address=127.0.0.1 \
   --cert-dir=certs --service-account-issuer=https://kubernetes.default.svc.cluster.local --service-account-signing-key-file=certs/sa.key \
   --service-account-key-file=certs/sa.pub --client-ca-file=certs/ca.crt --authorization-mode=Node,RBAC --token-auth-file=certs/tokens \
+  "$gates" --runtime-config=scheduling.k8s.io/v1beta1=true \
   --enable-admission-plugins=NodeRestriction --allow-privileged=true --etcd-compaction-interval=1m > api.log 2>&1 &
 echo $! > api.pid
 cat > kubeconfig <<K
@@ -52,11 +55,11 @@ until curl -skf -m 10 -o /dev/null "https://127.0.0.1:$port/readyz"; do
   sleep 0.2
 done
 if [ "${4:-}" = controllers ]; then
-  "$BIN/kube-controller-manager" --kubeconfig kubeconfig --secure-port=$((port+3)) --bind-address=127.0.0.1 --cert-dir=certs --leader-elect=false \
+  "$BIN/kube-controller-manager" "$gates" --kubeconfig kubeconfig --secure-port=$((port+3)) --bind-address=127.0.0.1 --cert-dir=certs --leader-elect=false \
     --service-account-private-key-file=certs/sa.key --root-ca-file=certs/ca.crt --cluster-signing-cert-file=certs/ca.crt \
     --cluster-signing-key-file=certs/ca.key --use-service-account-credentials=true > kcm.log 2>&1 &
   echo $! > kcm.pid
-  "$BIN/kube-scheduler" --kubeconfig kubeconfig --secure-port=$((port+4)) --bind-address=127.0.0.1 --cert-dir=certs --leader-elect=false > sched.log 2>&1 &
+  "$BIN/kube-scheduler" "$gates" --kubeconfig kubeconfig --secure-port=$((port+4)) --bind-address=127.0.0.1 --cert-dir=certs --leader-elect=false > sched.log 2>&1 &
   echo $! > sched.pid
 fi
 echo "ready: $dir/kubeconfig"

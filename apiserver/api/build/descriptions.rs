@@ -55,6 +55,7 @@ impl Descriptions {
                 DeviceClass, DeviceTaintRule, ResourceClaim, ResourceClaimTemplate,
                 ResourceSlice;
             api::scheduling::v1: PriorityClass;
+            api::scheduling::v1beta1: PodGroup, Workload;
             api::storage::v1:
                 CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment,
                 VolumeAttributesClass;

@@ -25,6 +25,8 @@ pub mod selector;
 
 pub mod quantity;
 
+pub mod device_quota;
+
 pub mod cron;
 
 pub mod validation;
@@ -57,6 +59,8 @@ pub mod bootstrap;
 pub mod bootstrap_token;
 
 pub mod node_certificates;
+
+pub mod placement;
 
 pub mod policy_views;
 

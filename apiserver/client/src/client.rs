@@ -306,7 +306,15 @@ impl Client {
                 headers.insert(name, value.clone());
             }
         }
-        self.transport.send(request).await
+        if !self.is_local() {
+            // Counted for each master that is tried.
+            return self.transport.send(request).await;
+        }
+        let (method, start) = (request.method().clone(), std::time::Instant::now());
+        let response = self.transport.send(request).await;
+        let status = response.as_ref().ok().map(Response::status);
+        crate::metrics::request("in-process", &method, status, start.elapsed());
+        response
     }
 }
 

@@ -170,6 +170,7 @@ impl Election {
         // Outlives `shutdown`: the last Lease is released after it.
         let watching = Shutdown::new();
         let watch = self.watch(&watching);
+        crate::metrics::set_leader(&self.config.name, false);
         while let Some(held) = shutdown.guard(self.acquire(&watch)).await {
             self.lead(&watch, held, &shutdown, &on_term).await;
             let pause = jitter(self.config.retry_period / 10);
@@ -187,6 +188,7 @@ impl Election {
     {
         let Held { lease, identity } = held;
         tracing::info!(identity, "became leader");
+        crate::metrics::set_leader(&self.config.name, true);
         let fence = lease::fence(&lease);
         let over = shutdown.child();
         let term = Term {
@@ -203,6 +205,7 @@ impl Election {
             () = self.renew(lease, &identity) => TermEnd::RenewDeadlineExceeded,
         };
         tracing::info!(identity, reason = ?end, "no longer leader");
+        crate::metrics::set_leader(&self.config.name, false);
         over.trigger();
         // A finished task must not be awaited again.
         if !matches!(end, TermEnd::WorkFinished) && timeout(STOP_TIMEOUT, &mut work).await.is_err()

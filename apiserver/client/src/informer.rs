@@ -73,8 +73,8 @@ impl<K> Change<K> {
     }
 }
 
-/// Identity of an informer.
-type Key = (TypeId, Resource, Selection);
+/// Identity of an informer; the flag marks optional ones.
+type Key = (TypeId, Resource, Selection, bool);
 
 /// All informers of a process.
 #[derive(Clone)]
@@ -102,17 +102,23 @@ impl Informers {
     }
 
     pub fn selected<K: Kind>(&self, selection: Selection) -> Informer<K> {
-        self.get(K::resource(), selection, None)
+        self.get(K::resource(), selection, None, false)
+    }
+
+    /// Informer for a kind that the server may lack or forbid: it is empty and synced until the
+    /// server serves the kind.
+    pub fn optional<K: Kind>(&self, selection: Selection) -> Informer<K> {
+        self.get(K::resource(), selection, None, true)
     }
 
     /// Informer for the metadata of all objects of any resource.
     pub fn metadata(&self, resource: &Resource) -> Informer<Partial> {
-        self.get(resource.clone(), Selection::default(), Some(METADATA))
+        self.get(resource.clone(), Selection::default(), Some(METADATA), false)
     }
 
     /// Stops the metadata informer of a resource that is no longer served.
     pub fn forget_metadata(&self, resource: &Resource) {
-        let key = (TypeId::of::<Partial>(), resource.clone(), Selection::default());
+        let key = (TypeId::of::<Partial>(), resource.clone(), Selection::default(), false);
         if let Some(running) = self.all.lock().remove(&key) {
             running.shutdown.trigger();
         }
@@ -127,8 +133,12 @@ impl Informers {
         resource: Resource,
         selection: Selection,
         accept: Option<&'static str>,
+        is_optional: bool,
     ) -> Informer<K> {
-        let key = (TypeId::of::<K>(), resource.clone(), selection.clone());
+        // Upstream's API server lacks this version by default, and so do older masters.
+        let is_optional =
+            is_optional || (resource.group == "scheduling.k8s.io" && resource.version == "v1beta1");
+        let key = (TypeId::of::<K>(), resource.clone(), selection.clone(), is_optional);
         let mut all = self.all.lock();
         if let Some(running) = all.get(&key)
             && let Some(cache) = running.cache.downcast_ref::<Arc<Cache<K>>>()
@@ -141,7 +151,7 @@ impl Informers {
             Reflector::new(self.client.clone(), resource, selection, accept, cache.clone());
         let stop = shutdown.clone();
         stdx::task::spawn("informer", async move {
-            stop.guard(reflector.run()).await;
+            stop.guard(reflector.run(is_optional)).await;
         });
         all.insert(key, Running { cache: Box::new(cache.clone()), shutdown });
         Informer { cache }

@@ -17,10 +17,13 @@ mod informer;
 mod json;
 mod kind;
 pub mod kubeconfig;
+pub mod metrics;
 mod options;
 pub mod pod;
 pub mod queue;
 pub mod remote;
+pub mod resource_claim;
+pub mod reviews;
 pub mod selector;
 pub mod self_fencing;
 #[cfg(test)]

@@ -6,10 +6,11 @@
 //! Example: `add(a)`, `add(a)`, `get()` returns `a`, `add(a)`: now `get()` waits. After `done(a)`
 //! it returns `a` again.
 
+use crate::metrics::QueueMetrics;
 use parking_lot::Mutex;
 use std::{
     cmp::Reverse,
-    collections::{BinaryHeap, HashMap, HashSet, VecDeque},
+    collections::{BinaryHeap, HashMap, VecDeque},
     hash::Hash,
     sync::Arc,
     time::Duration,
@@ -53,10 +54,10 @@ struct Shared<Key> {
 struct State<Key> {
     /// Keys ready to be taken, in order.
     ready: VecDeque<Key>,
-    /// Keys waiting to be taken, or to be taken again when their worker is done.
-    dirty: HashSet<Key>,
-    /// Keys that a worker has.
-    working: HashSet<Key>,
+    /// Keys waiting to be taken, or to be taken again when their worker is done, and since when.
+    dirty: HashMap<Key, Instant>,
+    /// Keys that a worker has, and since when.
+    working: HashMap<Key, Instant>,
     /// Times at which delayed keys are added; a sequence number keeps equal times in order.
     later: BinaryHeap<Reverse<(Instant, u64)>>,
     /// Delayed keys by sequence number.
@@ -66,6 +67,16 @@ struct State<Key> {
     next_number: u64,
     backoffs: HashMap<Key, Backoff>,
     closed: bool,
+    metrics: Option<QueueMetrics>,
+}
+
+impl<Key> Drop for State<Key> {
+    /// The series outlives the queue, which ends with a term.
+    fn drop(&mut self) {
+        if let Some(metrics) = &self.metrics {
+            metrics.depth.sub(self.dirty.len() as i64);
+        }
+    }
 }
 
 impl<Key: Clone + Eq + Hash + Send + 'static> Default for Queue<Key> {
@@ -78,17 +89,24 @@ impl<Key: Clone + Eq + Hash + Send + 'static> Queue<Key> {
     pub fn new(config: Config) -> Self {
         let state = State {
             ready: VecDeque::new(),
-            dirty: HashSet::new(),
-            working: HashSet::new(),
+            dirty: HashMap::new(),
+            working: HashMap::new(),
             later: BinaryHeap::new(),
             waiting: HashMap::new(),
             soonest: HashMap::new(),
             next_number: 0,
             backoffs: HashMap::new(),
             closed: false,
+            metrics: None,
         };
         let shared = Shared { config, state: Mutex::new(state), changed: Notify::new() };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Reports this new queue in the metrics `workqueue_*`.
+    pub fn named(self, name: &str) -> Self {
+        self.shared.state.lock().metrics = Some(QueueMetrics::new(name));
+        self
     }
 
     /// Adds a key unless it waits already.
@@ -112,6 +130,9 @@ impl<Key: Clone + Eq + Hash + Send + 'static> Queue<Key> {
         let Config { base, max } = self.shared.config;
         let delay = {
             let mut state = self.shared.state.lock();
+            if let Some(metrics) = &state.metrics {
+                metrics.retries.inc();
+            }
             let backoff = state.backoffs.entry(key.clone());
             backoff.or_insert_with(|| Backoff::new(base, max)).next_delay()
         };
@@ -135,9 +156,7 @@ impl<Key: Clone + Eq + Hash + Send + 'static> Queue<Key> {
                     return None;
                 }
                 let moment = state.promote(Instant::now());
-                if let Some(key) = state.ready.pop_front() {
-                    state.dirty.remove(&key);
-                    state.working.insert(key.clone());
+                if let Some(key) = state.take() {
                     if !state.ready.is_empty() || moment.is_some() {
                         self.shared.changed.notify_one();
                     }
@@ -157,8 +176,10 @@ impl<Key: Clone + Eq + Hash + Send + 'static> Queue<Key> {
     /// Ends the work on a key, successful or not.
     pub fn done(&self, key: &Key) {
         let mut state = self.shared.state.lock();
-        state.working.remove(key);
-        if state.dirty.contains(key) {
+        if let (Some(since), Some(metrics)) = (state.working.remove(key), &state.metrics) {
+            metrics.work.observe(since.elapsed().as_secs_f64());
+        }
+        if state.dirty.contains_key(key) {
             state.ready.push_back(key.clone());
             self.shared.changed.notify_one();
         }
@@ -182,12 +203,27 @@ impl<Key: Clone + Eq + Hash + Send + 'static> Queue<Key> {
 
 impl<Key: Clone + Eq + Hash> State<Key> {
     fn add(&mut self, key: Key) {
-        if self.closed || !self.dirty.insert(key.clone()) {
+        if self.closed || self.dirty.contains_key(&key) {
             return;
         }
-        if !self.working.contains(&key) {
+        self.dirty.insert(key.clone(), Instant::now());
+        if let Some(metrics) = &self.metrics {
+            metrics.adds.inc();
+            metrics.depth.inc();
+        }
+        if !self.working.contains_key(&key) {
             self.ready.push_back(key);
         }
+    }
+
+    fn take(&mut self) -> Option<Key> {
+        let (key, now) = (self.ready.pop_front()?, Instant::now());
+        if let (Some(since), Some(metrics)) = (self.dirty.remove(&key), &self.metrics) {
+            metrics.depth.dec();
+            metrics.waits.observe((now - since).as_secs_f64());
+        }
+        self.working.insert(key.clone(), now);
+        Some(key)
     }
 
     fn add_at(&mut self, key: Key, moment: Instant) {
@@ -223,6 +259,21 @@ impl<Key: Clone + Eq + Hash> State<Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_depth_counts_waiting_keys_while_the_queue_exists() {
+        let (queue, metrics) = (Queue::<u8>::default().named("depth"), QueueMetrics::new("depth"));
+        for key in [1, 1, 2, 3] {
+            queue.add(key);
+        }
+        queue.done(&queue.get().await.unwrap());
+        assert_eq!(
+            (metrics.adds.get(), metrics.depth.get(), metrics.work.get_sample_count()),
+            (3, 2, 1)
+        );
+        drop(queue);
+        assert_eq!(metrics.depth.get(), 0);
+    }
 
     #[tokio::test]
     async fn a_key_added_twice_is_returned_once() {

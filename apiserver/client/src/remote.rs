@@ -221,7 +221,12 @@ impl Shared {
             let all = self.masters.get();
             let masters = all.len();
             let (index, server) = self.pick(&all);
-            match server.send(request, &self.suspicion).await {
+            let start = Instant::now();
+            let sent = server.send(request, &self.suspicion).await;
+            let host = &server.url[url::Position::BeforeHost..url::Position::AfterPort];
+            let status = sent.as_ref().ok().map(Response::status);
+            crate::metrics::request(host, request.method(), status, start.elapsed());
+            match sent {
                 Ok(response) => {
                     let Some(delay) = retry_delay(&response, idempotent) else {
                         return Ok(response);

@@ -59,8 +59,12 @@ pub(crate) async fn run(server: Arc<ServerState>) {
 async fn write_missing(server: &ServerState) -> Result<Option<usize>, Error> {
     server.storage.barrier().await?;
     let mut missing = Vec::new();
-    for (key, value) in objects(server) {
-        match server.storage.get_local(&key).await?.item {
+    let objects = objects(server);
+    // All at once: on an external store, each read waits for a round of the quorum.
+    let reads: Vec<_> = objects.iter().map(|(key, _)| server.storage.get_local(key)).collect();
+    let found = futures::future::try_join_all(reads).await?;
+    for ((key, value), found) in objects.into_iter().zip(found) {
+        match found.item {
             None => missing.push((key, value, None)),
             Some(item) => {
                 let reconciled = reconcile(&item.value, &value);

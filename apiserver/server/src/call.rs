@@ -72,6 +72,7 @@ impl Call {
             cluster: self.server.cluster(),
             resource: &self.kind.resource,
             user: &self.user,
+            verb: self.info.verb_name(),
             subresource: &self.info.subresource,
             headers: &self.headers,
             dry_run,

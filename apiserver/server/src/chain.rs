@@ -23,7 +23,7 @@ use crate::call::Call;
 use crate::endpoints;
 use crate::error::no_such_resource;
 use crate::identity::UserInfo;
-use crate::metrics::Labels;
+use crate::metrics::{Labels, terminated};
 use crate::negotiate::{Form, Offer};
 use crate::request::{Authenticated, Incoming};
 use crate::request_info::{RequestInfo, Subresource, Verb};
@@ -51,7 +51,7 @@ pub(crate) async fn serve(server: Arc<ServerState>, request: Incoming) -> Respon
     }
     let running = server.metrics.begin(&info);
     let limit = time_limit(&server, &info);
-    let labels = Labels::new(&info, &server.kinds.load());
+    let labels = Labels::new(&request.parts, &info, &server.kinds.load());
     let form = error_form(&request.parts.headers);
     let is_head = request.parts.method == http::Method::HEAD;
     let span = tracing::info_span!("request", verb = info.verb_name(), path = info.path, audit_id);
@@ -64,7 +64,7 @@ pub(crate) async fn serve(server: Arc<ServerState>, request: Incoming) -> Respon
             Ok(None) => guarded(inner.catch_unwind().await, form),
             Ok(Some(limit)) => match tokio::time::timeout(limit, inner.catch_unwind()).await {
                 Ok(outcome) => guarded(outcome, form),
-                Err(_) => timed_out(),
+                Err(_) => terminated(timed_out()),
             },
             Err(status) => respond::failure(Form::default(), &status),
         }
@@ -78,7 +78,7 @@ pub(crate) async fn serve(server: Arc<ServerState>, request: Incoming) -> Respon
     }
     head.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     drop(running);
-    server.metrics.end(labels, response.status().as_u16(), started.elapsed());
+    server.metrics.end(&labels, &response, started.elapsed());
     if is_head {
         // hyper omits the body only in HTTP/1.
         let body = std::mem::replace(response.body_mut(), stdx::serve::empty());
@@ -204,7 +204,7 @@ async fn admitted(
     let Some(control) = &server.flow_control else {
         let Some(seat) = server.inflight.admit(&request.user, &info) else {
             body::drain(request.body).await;
-            return endpoints::too_many_requests();
+            return terminated(endpoints::too_many_requests());
         };
         let response = authorized(server, request, info, form).await;
         drop(seat);
@@ -221,7 +221,7 @@ async fn admitted(
         }
         None => {
             body::drain(request.body).await;
-            endpoints::too_many_requests()
+            terminated(endpoints::too_many_requests())
         }
     };
     ticket.label(&mut response);
@@ -235,9 +235,24 @@ async fn authorized(
     mut info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
+    let wants_loads = crate::node_loads::recognize(&mut info);
     if let Err(status) = server.access.authorize(&request.user, &info).await {
         body::drain(request.body).await;
         return respond::failure(form, &status);
+    }
+    if wants_loads {
+        return match Box::pin(server.node_loads.get(&server.storage, &server.backends.agents)).await
+        {
+            Ok(json) => {
+                respond::respond_bytes(200, "application/json", json, &request.parts.headers)
+            }
+            Err(status) => respond::failure(form, &status),
+        };
+    }
+    if let Some(handler) = server.faults.get().filter(|_| info.group == crate::faults::GROUP) {
+        let (storage, body) = (server.storage.clone(), read(request.body).await);
+        let serving = crate::faults::serve(handler, storage, info, request.user.name.clone(), body);
+        return Box::pin(serving).await.unwrap_or_else(|status| respond::failure(form, &status));
     }
     let aggregated = match info.prefix.as_str() {
         // An APIService for their group must not take the nodes' Leases away.

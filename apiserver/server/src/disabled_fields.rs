@@ -11,7 +11,7 @@ pub(crate) fn remove(paths: &[&str], object: &mut Value) {
 }
 
 /// Fields of a PodSpec.
-const POD: [&str; 2] = ["evictionResponders", "schedulingGroup"];
+const POD: [&str; 1] = ["evictionResponders"];
 
 /// Fields of a container.
 const CONTAINER: [&str; 10] = [

@@ -3,6 +3,8 @@
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
+/// Extra of a ServiceAccount's token with the node of its Pod.
+pub(crate) const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 /// Group of authenticated users.
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 /// Group of anonymous requests.

@@ -48,6 +48,7 @@ mod strategy;
 
 mod aggregation;
 mod backend;
+pub mod faults;
 mod forward;
 mod streaming;
 
@@ -58,6 +59,8 @@ mod bootstrap;
 mod configuration_file;
 mod local;
 mod metrics;
+mod node_loads;
+mod revision_times;
 mod sessions;
 
 pub use admission::{
@@ -66,6 +69,7 @@ pub use admission::{
 use api::fields;
 pub use config::Config;
 pub use error::Error;
+pub use kinds::core::config_map::check_config_map;
 pub use server::Server;
 
 #[cfg(test)]

@@ -8,10 +8,9 @@ const NO_LABELS: &str = "nodes set no SELinux labels";
 const NO_TCP_HOOKS: &str = "a hook of this kind always fails";
 
 /// Fields of a PodSpec or of a container, with the reason.
-const FIELDS: [(&str, &str); 6] = [
+const FIELDS: [(&str, &str); 5] = [
     ("/lifecycle/postStart/tcpSocket", NO_TCP_HOOKS),
     ("/lifecycle/preStop/tcpSocket", NO_TCP_HOOKS),
-    ("/resources/claims", "devices are not allocated"),
     ("/securityContext/seLinuxChangePolicy", NO_LABELS),
     ("/securityContext/seLinuxOptions", NO_LABELS),
     ("/securityContext/windowsOptions", "nodes run Linux"),

@@ -123,6 +123,11 @@ impl Server {
         }
     }
 
+    /// Serves the API group of [faults](crate::faults). The first handler stays.
+    pub fn serve_faults(&self, handler: crate::faults::Handler) {
+        self.state.faults.get_or_init(|| handler);
+    }
+
     /// Whether webhooks or policies of users exist.
     pub fn has_user_admission(&self) -> bool {
         self.state.admission.has_extensions()
@@ -144,6 +149,10 @@ impl Server {
         state.sessions.start(shutdown);
         stdx::task::spawn("bootstrap", bootstrap::run(state.clone()));
         stdx::task::spawn("apiservers", apiservers::run(state.clone()));
+        let state = state.clone();
+        stdx::task::spawn("revision-times", async move {
+            state.shutdown.guard(state.revision_times.sample(&state.storage)).await;
+        });
     }
 
     /// Returns a transport for requests of a user from inside the process.

@@ -21,7 +21,9 @@ use crate::flow_control::FlowControl;
 use crate::inflight::Inflight;
 use crate::kind::Kinds;
 use crate::metrics::Metrics;
+use crate::node_loads::NodeLoads;
 use crate::protobuf_cache::MessageCache;
+use crate::revision_times::RevisionTimes;
 use crate::selector_index::SelectorIndexes;
 use crate::sessions::Sessions;
 use crate::shared_events::SharedEvents;
@@ -60,6 +62,7 @@ pub(crate) struct ServerState {
     pub backends: Arc<backend::Pool>,
     /// Aggregated API services.
     pub aggregation: Arc<aggregation::Registry>,
+    pub faults: std::sync::OnceLock<crate::faults::Handler>,
     /// Definitions of custom resources.
     pub custom: Arc<custom::Registry>,
     pub admission: admission::Chain,
@@ -67,6 +70,8 @@ pub(crate) struct ServerState {
     pub quota_turns: Turns,
     /// Sessions of elected components.
     pub sessions: Sessions,
+    pub node_loads: NodeLoads,
+    pub revision_times: RevisionTimes,
     pub shutdown: Shutdown,
     /// Triggered at shutdown, or a [delay](crate::Server::withdraw) before it.
     pub withdrawn: Shutdown,
@@ -111,6 +116,9 @@ impl ServerState {
                 backends.clone(),
             )),
             admission: admission_chain(&config, &backends),
+            node_loads: NodeLoads::default(),
+            revision_times: RevisionTimes::default(),
+            faults: std::sync::OnceLock::new(),
             quota_turns: Turns::default(),
             storage,
             kinds,

@@ -11,6 +11,7 @@ pub(crate) mod follow;
 pub(crate) mod footprint;
 pub(crate) mod keys;
 pub mod memory;
+pub mod offline;
 pub(crate) mod pages;
 mod reader;
 mod shared_lease;

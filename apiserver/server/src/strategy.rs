@@ -40,6 +40,8 @@ pub(crate) struct Ctx<'a> {
     pub resource: &'a Resource,
     /// Authenticated user.
     pub user: &'a UserInfo,
+    /// Verb of the request, as authorizers see it.
+    pub verb: &'a str,
     /// Subresource of the request.
     pub subresource: &'a Subresource,
     /// Request headers.
@@ -116,6 +118,8 @@ pub(crate) struct Rules {
     pub propagation: Propagation,
     /// DELETE knows the option `ignoreStoreReadErrorWithClusterBreakingPotential`.
     pub has_unsafe_deletion: bool,
+    /// One transaction may change several objects, which then have the same resourceVersion.
+    pub shares_revisions: bool,
     /// New objects keep the status in the request.
     pub keeps_status: bool,
     /// Objects are deleted after `--event-ttl`.
@@ -183,6 +187,7 @@ impl Rules {
         returns_deleted: false,
         propagation: Propagation::Background,
         has_unsafe_deletion: true,
+        shares_revisions: false,
         keeps_status: false,
         expires: false,
         indexed_field: None,

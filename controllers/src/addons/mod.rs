@@ -14,6 +14,7 @@ mod local_storage;
 pub(crate) mod metrics;
 mod node_recovery;
 mod rbac;
+mod scheduler_config;
 mod tls_bootstrap;
 
 pub use cloud_controller_manager::CLOUD_USER;
@@ -76,6 +77,7 @@ pub(crate) const ADDONS: &[&Addon] = &[
     &local_storage::DEF,
     &metrics::ADDON,
     &node_recovery::ADDON,
+    &scheduler_config::ADDON,
     &tls_bootstrap::ADDON,
 ];
 

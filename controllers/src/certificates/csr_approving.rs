@@ -41,7 +41,15 @@ pub(crate) const DEF: Controller = Controller {
 
 fn watch(watch: &mut Watch<'_>) {
     watch.primary::<CertificateSigningRequest>();
-    watch.reads::<Node>();
+    // A node with a new address may request its certificate before it, or the previous owner, has reported that.
+    watch.changes::<Node>(|ctx, old, new| {
+        let is_same = |old: &Node| {
+            new.is_some_and(|new| {
+                addresses(old) == addresses(new) && is_ready(old) == is_ready(new)
+            })
+        };
+        if old.is_none_or(is_same) { Vec::new() } else { pending(ctx) }
+    });
     watch.reads::<EndpointSlice>();
     watch.reads::<ServiceCIDR>();
     // A former master may join as a node before its names are released.
@@ -49,8 +57,13 @@ fn watch(watch: &mut Watch<'_>) {
         if Key::of(map) != Key::new(serving_names::NAMESPACE, serving_names::NAME) {
             return Vec::new();
         }
-        ctx.cache::<CertificateSigningRequest>().list().iter().map(|one| Key::of(&**one)).collect()
+        pending(ctx)
     });
+}
+
+fn pending(ctx: &Ctx) -> Vec<Key> {
+    let all = ctx.cache::<CertificateSigningRequest>().list();
+    all.iter().filter(|one| !is_issued(one)).map(|one| Key::of(&**one)).collect()
 }
 
 /// Subresource that the requester must be allowed to create, and the message of the approval.

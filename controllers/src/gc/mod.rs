@@ -85,7 +85,7 @@ fn watch(watch: &mut Watch<'_>) {
 }
 
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
-    let queue = Queue::<Item>::default();
+    let queue = Queue::<Item>::default().named("garbage_collector_attempt_to_delete");
     let graph = Arc::new(Graph::new(ctx.informers.clone()));
     let definitions = Arc::new(Notify::new());
     let waker = definitions.clone();

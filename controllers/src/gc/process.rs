@@ -204,7 +204,14 @@ async fn state(
     }
     let path = resource.object(&namespace, &owner.name);
     let live = ctx.client.request_as::<Partial>(Method::GET, &path, None).await;
-    let live = live.ignore_not_found("get an owner")?;
+    // An older master responds with 404 for all PodGroups and Workloads, but then doesn't name the object.
+    let details = live.as_ref().err().and_then(|error| error.status()?.details.as_ref());
+    let live = match resource.group == "scheduling.k8s.io"
+        && details.is_none_or(|details| details.name.is_empty())
+    {
+        true => Some(live.context("get an owner")?),
+        false => live.ignore_not_found("get an owner")?,
+    };
     if let Some(state) = live.as_ref().and_then(found) {
         return Ok(Some(state));
     }

@@ -180,7 +180,7 @@ fn pod_affects_evictions(change: &Change<Pod>, no_execute: impl Fn(&str) -> bool
     relevant && no_execute(pods::node(change.object()))
 }
 
-async fn sleep(wait: Option<Duration>) {
+pub(crate) async fn sleep(wait: Option<Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,
         None => std::future::pending().await,
@@ -226,9 +226,15 @@ async fn evict(ctx: &Ctx, pod: &Pod) -> bool {
     let (namespace, name) = (pods::namespace(pod), pods::name(pod));
     let note = format!("Marking for deletion Pod {namespace}/{name}");
     ctx.normal(pod, "TaintManagerEviction", &note);
+    disrupt(ctx, pod, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint")
+        .await
+}
+
+/// Marks a Pod as disrupted and deletes it; returns false if the request has to be repeated.
+pub(crate) async fn disrupt(ctx: &Ctx, pod: &Pod, reason: &str, message: &str) -> bool {
+    let (namespace, name) = (pods::namespace(pod), pods::name(pod));
     let condition = json!({
-        "type": "DisruptionTarget", "status": "True", "reason": "DeletionByTaintManager",
-        "message": "Taint manager: deleting due to NoExecute taint",
+        "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message,
         "observedGeneration": pod.metadata.generation,
         "lastTransitionTime": api::meta::rfc3339(ctx.now()),
     });

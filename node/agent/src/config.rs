@@ -176,6 +176,8 @@ pub struct Config {
     /// Certificate, key and client CA of the HTTPS server.
     pub tls: Option<stdx::tls::ServerTls>,
     pub server_access: ServerAccess,
+    /// Notified when the API server may have a drill's order for this machine; `None` if it takes none.
+    pub fault_orders: Option<std::sync::Arc<tokio::sync::Notify>>,
     /// Addresses of the cluster's DNS.
     pub cluster_dns: Vec<IpAddr>,
     pub cluster_domain: String,
@@ -230,6 +232,7 @@ impl Config {
             listen: None,
             tls: None,
             server_access: ServerAccess::default(),
+            fault_orders: None,
             cluster_dns: Vec::new(),
             cluster_domain: "cluster.local".into(),
             resolv_conf: "/etc/resolv.conf".into(),

@@ -43,9 +43,13 @@ fn is_extended(name: &str) -> bool {
 }
 
 fn requests(pod: &Pod) -> devices::Pod {
+    let claimed =
+        client::resource_claim::extended(pod).map_or(&[][..], |all| &all.request_mappings);
+    let is_for_plugin =
+        |name: &str| is_extended(name) && claimed.iter().all(|one| one.resource_name != name);
     let of = |container: &Container, is_init: bool| {
         let limits = container.resources.iter().flat_map(|all| all.limits.iter().flatten());
-        let limits = limits.filter(|(name, _)| is_extended(name)).map(|(name, count)| {
+        let limits = limits.filter(|(name, _)| is_for_plugin(name)).map(|(name, count)| {
             (name.clone(), resource_list::integer_value(count).try_into().unwrap_or(0))
         });
         devices::Container { name: container.name.clone(), is_init, limits: limits.collect() }

@@ -15,12 +15,14 @@
 mod config;
 mod ctx;
 mod device_plugins;
+mod dra_drivers;
 mod error;
 mod events;
 mod eviction;
 mod images;
 mod ip_allocator;
 mod labels;
+mod metrics;
 mod node;
 mod node_shutdown;
 mod orphaned_pods;

@@ -381,6 +381,7 @@ async fn run_pods(Local { ctx, workers, static_pods }: &Local, pods: &Informer<P
         tokio::join!(
             eviction::local_storage::run(ctx, manager),
             csi::unmount_orphans(ctx, manager),
+            Box::pin(crate::dra_drivers::run(ctx, manager)),
             Box::pin(orphaned_pods::disconnect(ctx, manager)),
             csi::expansion::run(ctx, manager)
         );

@@ -17,7 +17,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Memory,
         Self::NodeFs,
         Self::NodeFsInodes,

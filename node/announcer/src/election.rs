@@ -135,7 +135,11 @@ impl Election {
         let now = local.now;
         let following = State::standby(now + TIMEOUT + self.delay, Some(now));
         match (&mut self.state, claim) {
-            (_, Claim::Hold { term, .. }) if peer.is_outranked => {
+            (state, Claim::Hold { term, .. }) if peer.is_outranked => {
+                // A peer that receives nothing never yields, and goes on announcing.
+                if let State::Holder(holder) = state {
+                    (holder.announce_at, holder.announce_interval) = (now, HEARTBEAT_INTERVAL);
+                }
                 self.term = self.term.max(term.saturating_add(1));
             }
             (State::Standby(standby), Claim::Hold { term, since }) => {

@@ -11,6 +11,7 @@
 //! announcers, and they can't come through a router, as the packets of a Pod do. They are not authenticated: a sender
 //! of raw frames could as well forge ARP.
 
+mod connections;
 mod election;
 mod link;
 mod message;
@@ -18,9 +19,13 @@ mod neighbour;
 mod plan;
 mod segment;
 mod socket;
+mod survey;
+mod tcp;
 mod worker;
 
 pub use plan::{Config, Held, Plan};
+pub use socket::FRAME_MARK;
+pub use survey::Interface;
 
 use futures::future::BoxFuture;
 use std::{io, time::Duration};
@@ -37,6 +42,27 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// future is a crash.
 pub fn run(
     config: Config,
+    plans: watch::Receiver<Plan>,
+    held: watch::Sender<Held>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    start(config, false, plans, held, shutdown)
+}
+
+/// As [`run`], and a new holder ends the TCP connections to the previous one, so that waiting clients connect again
+/// (`connections`). For few addresses: each costs a filter on every packet of its interface.
+pub fn run_with_resets(
+    config: Config,
+    plans: watch::Receiver<Plan>,
+    held: watch::Sender<Held>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    start(config, true, plans, held, shutdown)
+}
+
+fn start(
+    config: Config,
+    resets: bool,
     mut plans: watch::Receiver<Plan>,
     held: watch::Sender<Held>,
     shutdown: Shutdown,
@@ -48,7 +74,7 @@ pub fn run(
             if shutdown.guard(needed).await != Some(true) {
                 return;
             }
-            let announced = announce(&config, &mut plans, &held, &shutdown).await;
+            let announced = announce(&config, resets, &mut plans, &held, &shutdown).await;
             failures.record(&announced);
             if announced.is_err() {
                 shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await;
@@ -60,12 +86,13 @@ pub fn run(
 /// Passes plans and interfaces to a worker, until the shutdown or a plan without addresses.
 async fn announce(
     config: &Config,
+    resets: bool,
     plans: &mut watch::Receiver<Plan>,
     held: &watch::Sender<Held>,
     shutdown: &Shutdown,
 ) -> io::Result<()> {
     let changes = link::Changes::subscribe()?;
-    let worker = Worker::start(config.clone(), held.clone())?;
+    let worker = Worker::start(config.clone(), resets, held.clone())?;
     let mut failures = FailureLog::new("listing of network interfaces");
     loop {
         let links = tokio::task::spawn_blocking(link::list).await?;

@@ -20,7 +20,7 @@ pub(crate) struct Link {
     pub(crate) mac: Mac,
     has_carrier: bool,
     /// The machine's own addresses, with their prefix lengths.
-    subnets: Vec<IpNet>,
+    pub(crate) subnets: Vec<IpNet>,
 }
 
 /// Interfaces and their addresses to announce, by index and hardware address.
@@ -32,7 +32,7 @@ impl Link {
         self.subnets.iter().map(IpNet::addr).find(|own| own.is_ipv4() == other.is_ipv4())
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    pub(crate) fn has(&self, address: IpAddr) -> bool {
         self.subnets.iter().any(|subnet| subnet.addr() == address)
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(crate) const ETHERTYPE: u16 = 0x88b5;
 const MAGIC: [u8; 4] = *b"TRA1";
 /// Maximum length of a message: the smallest MTU of IPv6.
-const MAX_BYTES: usize = 1280;
+pub(crate) const MAX_BYTES: usize = 1280;
 const CLAIM_BYTES: usize = 41;
 const MAX_GRACE: Duration = Duration::from_secs(60);
 
@@ -100,7 +100,7 @@ impl<'a> Message<'a> {
     }
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+pub(crate) fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     bytes.split_off(..N)?.try_into().ok()
 }
 
@@ -109,14 +109,14 @@ fn take_text<'a>(bytes: &mut &'a [u8]) -> Option<&'a str> {
     std::str::from_utf8(bytes.split_off(..length)?).ok()
 }
 
-fn to_bits(address: IpAddr) -> u128 {
+pub(crate) fn to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().to_bits(),
         IpAddr::V6(address) => address.to_bits(),
     }
 }
 
-fn from_bits(bits: u128) -> IpAddr {
+pub(crate) fn from_bits(bits: u128) -> IpAddr {
     Ipv6Addr::from_bits(bits).to_canonical()
 }
 

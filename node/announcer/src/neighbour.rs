@@ -57,7 +57,7 @@ pub(crate) fn parse(frame: &[u8]) -> Option<Packet> {
     }
 }
 
-fn at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
+pub(crate) fn at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
     bytes.get(offset..)?.first_chunk().copied()
 }
 
@@ -137,7 +137,7 @@ fn ndp(
 }
 
 /// Checksum of RFC 1071, for an even number of bytes.
-fn checksum(bytes: &[u8]) -> u16 {
+pub(crate) fn checksum(bytes: &[u8]) -> u16 {
     !bytes.as_chunks::<2>().0.iter().fold(0, |sum: u16, word| {
         let (sum, carry) = sum.overflowing_add(u16::from_be_bytes(*word));
         sum + u16::from(carry)

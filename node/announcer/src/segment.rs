@@ -1,11 +1,13 @@
 //! The elections on one interface, connected to its sockets.
 
+use crate::connections::{self, Connections};
 use crate::election::{Action, Election, Local, Peer};
 use crate::link::Link;
 use crate::message::{self, Claim, Message};
 use crate::neighbour::{self, ARP, BROADCAST, HEADER_BYTES, IPV6, Packet};
 use crate::plan::Plan;
 use crate::socket::{self, PacketSocket};
+use crate::tcp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use std::{io, net::IpAddr};
@@ -17,6 +19,9 @@ pub(crate) struct Segment {
     arp: PacketSocket,
     /// Opened for the first IPv6 address, because its filter runs for every IPv6 packet.
     ndp: Option<PacketSocket>,
+    /// Sockets that see the connections to each address; `None` if connections are left alone.
+    taps: Option<BTreeMap<IpAddr, PacketSocket>>,
+    connections: Connections,
     memberships: Vec<socket2::Socket>,
     elections: BTreeMap<IpAddr, Election>,
     /// Addresses whose use by another group was logged.
@@ -25,12 +30,14 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    pub(crate) fn open(link: &Link) -> io::Result<Self> {
+    pub(crate) fn open(link: &Link, resets: bool) -> io::Result<Self> {
         Ok(Self {
             link: link.clone(),
             messages: PacketSocket::open(link, message::ETHERTYPE)?,
             arp: PacketSocket::open(link, ARP)?,
             ndp: None,
+            taps: resets.then(BTreeMap::new),
+            connections: Connections::default(),
             memberships: Vec::new(),
             elections: BTreeMap::new(),
             contested: BTreeSet::new(),
@@ -59,6 +66,10 @@ impl Segment {
         if self.ndp.is_none() && !self.memberships.is_empty() {
             self.ndp = Some(PacketSocket::open(link, IPV6)?);
         }
+        if let Some(taps) = self.taps.as_mut().filter(|taps| !taps.keys().eq(addresses)) {
+            let open = |&address| Ok((address, PacketSocket::of_connections(link, address)?));
+            *taps = addresses.iter().map(open).collect::<io::Result<_>>()?;
+        }
         Ok(())
     }
 
@@ -77,7 +88,10 @@ impl Segment {
     }
 
     pub(crate) fn sockets(&self) -> impl Iterator<Item = &PacketSocket> {
-        [&self.messages, &self.arp].into_iter().chain(&self.ndp)
+        [&self.messages, &self.arp]
+            .into_iter()
+            .chain(&self.ndp)
+            .chain(self.taps.iter().flat_map(BTreeMap::values))
     }
 
     pub(crate) fn next_takeover(&self) -> Option<Instant> {
@@ -92,18 +106,34 @@ impl Segment {
     pub(crate) fn step(&mut self, plan: &Plan, local: Local, is_heartbeat: bool) {
         let mut claims = Vec::new();
         for frame in self.messages.receive() {
-            if let Some(message) = frame.get(HEADER_BYTES..).and_then(Message::decode) {
+            let payload = frame.get(HEADER_BYTES..).unwrap_or_default();
+            if let Some(message) = Message::decode(payload) {
                 claims.extend(self.receive(&message, plan, local));
+            }
+            for event in connections::decode(payload) {
+                if self.elections.contains_key(&event.connection.server.ip()) {
+                    self.connections.record(event, false, local.now);
+                }
             }
         }
         let mut frames = self.respond_to_neighbours(local.now);
+        frames.extend(self.share_connections(local.now));
         let mut probed = BTreeSet::new();
         for (&address, election) in &mut self.elections {
             for action in election.tick(local, is_heartbeat) {
                 match action {
                     Action::Send(claim) => claims.push((address, claim)),
                     Action::Announce => {
-                        frames.extend(neighbour::announcements(self.link.mac, address))
+                        frames.extend(neighbour::announcements(self.link.mac, address));
+                        let lost = self
+                            .connections
+                            .select(false)
+                            .filter(|one| one.connection.server.ip() == address);
+                        frames.extend(
+                            lost.filter_map(|one| {
+                                tcp::tickle(self.link.mac, one.via, one.connection)
+                            }),
+                        );
                     }
                     Action::Probe(host) => probed.extend([host]),
                 }
@@ -135,6 +165,21 @@ impl Segment {
             }
         }
         responses
+    }
+
+    /// Frames that tell the standbys of this machine's connections.
+    fn share_connections(&mut self, now: Instant) -> Vec<Vec<u8>> {
+        let holds = |address| self.elections.get(&address).is_some_and(Election::is_holder);
+        let mut events = self.connections.tick(now, holds);
+        let frames = self.taps.iter().flat_map(BTreeMap::values).flat_map(PacketSocket::receive);
+        for event in frames.filter_map(|frame| tcp::parse(&frame)) {
+            self.connections.record(event, true, now);
+            events.push(event);
+        }
+        let frame = |payload: Vec<u8>| {
+            neighbour::frame(self.link.mac, BROADCAST, message::ETHERTYPE, &payload)
+        };
+        connections::encode(&events).map(frame).collect()
     }
 
     fn respond_to_neighbours(&mut self, now: Instant) -> Vec<Vec<u8>> {

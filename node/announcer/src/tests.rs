@@ -43,6 +43,10 @@ struct Machine {
 
 impl Machine {
     async fn start(number: u8, group: &str) -> Self {
+        Self::with_resets(number, group, false).await
+    }
+
+    async fn with_resets(number: u8, group: &str, resets: bool) -> Self {
         let ((power, off), (started, runtime)) = (oneshot::channel(), oneshot::channel());
         let client = nix::unistd::gettid();
         std::thread::spawn(move || {
@@ -65,7 +69,7 @@ impl Machine {
             own_address: [192, 0, 2, number].into(),
             restart_grace: Duration::from_secs(60),
         };
-        let task = runtime.spawn(run(config, plans, sender, shutdown.clone()));
+        let task = runtime.spawn(start(config, resets, plans, sender, shutdown.clone()));
         Self { number, plan, held, shutdown, runtime, task, _power: power }
     }
 
@@ -88,6 +92,19 @@ impl Machine {
             })
             .await;
         }
+    }
+
+    /// Listens on port 80 of both addresses, which the kernel itself doesn't announce.
+    async fn listen(&self) -> std::net::TcpListener {
+        let listener = self.runtime.spawn(async {
+            std::fs::write("/proc/sys/net/ipv4/conf/eth0/arp_ignore", "1").unwrap();
+            for address in ADDRESSES {
+                ip(&format!("address add {address} dev lo"));
+            }
+            ip("link set lo up");
+            std::net::TcpListener::bind("[::]:80").unwrap()
+        });
+        listener.await.unwrap()
     }
 
     async fn packet_sockets(&self) -> usize {
@@ -163,5 +180,32 @@ async fn the_kernel_of_a_stopped_announcer_responds_to_probes() {
             socket.receive().iter().any(|frame| neighbour::parse(frame) == response)
         })
         .await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_holder_resets_the_idle_connections_of_both_families() {
+    require!(Root, Program("ip"));
+    become_client();
+    let first = Machine::with_resets(1, "a", true).await;
+    let _listener = first.listen().await;
+    first.until_resolved("").await;
+    let mut streams = Vec::new();
+    for address in ADDRESSES {
+        streams.push(tokio::net::TcpStream::connect((address, 80)).await.unwrap());
+    }
+    let second = Machine::with_resets(2, "a", true).await;
+    let _listener = second.listen().await;
+    first.prefer(&first, 1);
+    stdx::wait::until("open sockets", || async { second.packet_sockets().await == 5 }).await;
+    let bridge = link::list().unwrap().into_iter().find(|link| link.name == "bridge0").unwrap();
+    let socket = socket::PacketSocket::open(&bridge, message::ETHERTYPE).unwrap();
+    let lists_both =
+        |frame: &Vec<u8>| connections::decode(&frame[neighbour::HEADER_BYTES..]).count() == 2;
+    wait_until("the list of connections", || socket.receive().iter().any(lists_both)).await;
+    ip("link set port1 down");
+    for stream in streams {
+        let error = || stream.take_error().unwrap().map(|error| error.kind());
+        wait_until("a reset", || error() == Some(io::ErrorKind::ConnectionReset)).await;
     }
 }

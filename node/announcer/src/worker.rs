@@ -25,7 +25,11 @@ enum Command {
 pub(crate) struct Worker(watch::Sender<Command>);
 
 impl Worker {
-    pub(crate) fn start(config: Config, held: watch::Sender<Held>) -> io::Result<Self> {
+    pub(crate) fn start(
+        config: Config,
+        resets: bool,
+        held: watch::Sender<Held>,
+    ) -> io::Result<Self> {
         let (sender, mut commands) =
             watch::channel(Command::Assign(Distribution::new(), Plan::default()));
         std::thread::Builder::new().name("announcer".into()).spawn(move || {
@@ -33,7 +37,7 @@ impl Worker {
             if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
                 tracing::debug!(%error, "announcer keeps the default priority");
             }
-            Segments::default().run(&config.name, &mut commands, &held);
+            Segments { resets, ..Segments::default() }.run(&config.name, &mut commands, &held);
             publish(&held, Held::new());
         })?;
         Ok(Self(sender))
@@ -57,6 +61,8 @@ impl Worker {
 struct Segments {
     all: BTreeMap<(usize, Mac), Segment>,
     plan: Plan,
+    /// Whether a new holder ends the connections to the previous one.
+    resets: bool,
     /// Addresses without an interface, once logged.
     unplaced: Held,
 }
@@ -117,7 +123,9 @@ impl Segments {
             unplaced.retain(|address| !addresses.contains(address));
             let segment = match self.all.entry(*key) {
                 Entry::Occupied(entry) => Ok(entry.into_mut()),
-                Entry::Vacant(entry) => Segment::open(link).map(|segment| entry.insert(segment)),
+                Entry::Vacant(entry) => {
+                    Segment::open(link, self.resets).map(|segment| entry.insert(segment))
+                }
             };
             result = segment.and_then(|one| one.update(link, addresses, &plan, local)).and(result);
         }

@@ -10,6 +10,7 @@ use crate::pb::registration::{InfoRequest, PluginInfo, RegistrationStatus};
 
 /// Plugin type of drivers.
 const CSI_PLUGIN: &str = "CSIPlugin";
+const DRA_PLUGIN: &str = "DRAPlugin";
 /// Supported major version of CSI.
 const MAJOR_VERSION: &str = "1.";
 /// Timeout of a registrar's answer. Other plugins wait meanwhile.
@@ -35,13 +36,17 @@ pub enum Change {
     DevicePlugin(Plugin),
     /// Name of a driver whose registrar is gone.
     Removed(String),
+    /// A driver of dynamic resources, with its gRPC services.
+    DraPlugin(Plugin, Vec<String>),
+    /// An instance of such a driver is gone; there are two during a rolling update.
+    DraPluginRemoved(Plugin),
 }
 
-/// Sockets of a directory that were seen, with the names of their plugins.
+/// Sockets of a directory that were seen, with the changes that their removal means.
 #[derive(Debug, Default)]
 pub struct Directory {
     path: PathBuf,
-    known: BTreeMap<PathBuf, (SystemTime, Option<String>)>,
+    known: BTreeMap<PathBuf, (SystemTime, Option<Change>)>,
 }
 
 impl Directory {
@@ -53,11 +58,9 @@ impl Directory {
     pub async fn scan(&mut self) -> Vec<Change> {
         let found = sockets(&self.path);
         let mut changes = Vec::new();
-        self.known.retain(|socket, (made, name)| {
+        self.known.retain(|socket, (made, removal)| {
             let stays = found.get(socket) == Some(made);
-            if !stays && let Some(name) = name.take() {
-                changes.push(Change::Removed(name));
-            }
+            changes.extend(removal.take_if(|_| !stays));
             stays
         });
         for (socket, made) in found {
@@ -66,11 +69,14 @@ impl Directory {
             }
             match tokio::time::timeout(INQUIRY_TIMEOUT, inquire(&socket)).await {
                 Ok(Ok(change)) => {
-                    let name = match &change {
-                        Some(Change::Added(driver)) => Some(driver.name.clone()),
+                    let removal = match &change {
+                        Some(Change::Added(driver)) => Some(Change::Removed(driver.name.clone())),
+                        Some(Change::DraPlugin(plugin, _)) => {
+                            Some(Change::DraPluginRemoved(plugin.clone()))
+                        }
                         _ => None,
                     };
-                    self.known.insert(socket, (made, name));
+                    self.known.insert(socket, (made, removal));
                     changes.extend(change);
                 }
                 // Its server may not listen yet: the next scan retries.
@@ -122,12 +128,15 @@ async fn inquire(registrar: &Path) -> Result<Option<Change>, Error> {
     let PluginInfo { r#type, name, endpoint, supported_versions } = info;
     let is_for_devices =
         r#type == "DevicePlugin" && supported_versions.iter().any(|one| one == "v1beta1");
-    if r#type != CSI_PLUGIN && !is_for_devices {
+    if r#type != CSI_PLUGIN && r#type != DRA_PLUGIN && !is_for_devices {
         tracing::warn!(plugin = name, kind = r#type, "plugins of this type are not supported");
         return Ok(None);
     }
     let socket = if endpoint.is_empty() { registrar.to_owned() } else { PathBuf::from(endpoint) };
     let plugin = Plugin { name, socket, registrar: registrar.to_owned() };
+    if r#type == DRA_PLUGIN {
+        return Ok(Some(Change::DraPlugin(plugin, supported_versions)));
+    }
     if is_for_devices {
         return Ok(Some(Change::DevicePlugin(plugin)));
     }

@@ -6,8 +6,12 @@
 //!
 //! Allocations are in a checkpoint. Edits are not, because they may not hold after a reboot: a new
 //! agent asks for them again when the container next starts, and lets it wait for the plugin.
+//!
+//! Devices that the scheduler has allocated to ResourceClaims are in [`claims`].
 
 mod authority;
+pub mod claims;
+pub mod drivers;
 mod manager;
 mod plugin;
 mod pod_resources;
@@ -26,6 +30,10 @@ pub use state::Count;
 pub mod pb {
     pub mod v1beta1 {
         tonic::include_proto!("v1beta1");
+    }
+
+    pub mod dra {
+        tonic::include_proto!("dra");
     }
 
     pub mod v1 {

@@ -1,5 +1,6 @@
 //! Allocation of devices to containers.
 
+use crate::claims::Claims;
 use crate::pb::v1beta1::{Choice, Edits};
 use crate::plugin::Plugin;
 use crate::state::{Allocation, Count, Endpoint, HEALTHY, State};
@@ -57,6 +58,7 @@ pub trait Pods: Send + Sync {
 }
 
 pub struct Manager {
+    pub claims: Claims,
     checkpoint: PathBuf,
     pub(crate) state: Mutex<State>,
     pub(crate) pods: OnceLock<Arc<dyn Pods>>,
@@ -76,7 +78,14 @@ impl Manager {
         for resource in state.resources.values_mut() {
             resource.stopped_at = Some(Instant::now());
         }
-        Self { checkpoint, state: Mutex::new(state), pods: OnceLock::new(), changed: Notify::new() }
+        let claims = Claims::open(checkpoint.with_file_name("resource-claims.json"));
+        Self {
+            claims,
+            checkpoint,
+            state: Mutex::new(state),
+            pods: OnceLock::new(),
+            changed: Notify::new(),
+        }
     }
 
     fn save(&self, state: &State) -> Result<(), Error> {

@@ -1,8 +1,9 @@
 //! The PodResources API, from which monitoring agents and network plugins learn the Pods' devices.
 
+use crate::claims::{Claims, Granted};
 use crate::manager::{Manager, Pod};
 use crate::pb::v1::{self as pb, pod_resources_lister_server::PodResourcesLister};
-use crate::pb::v1beta1::Empty;
+use crate::pb::v1beta1::{CdiDevice, Empty};
 use crate::state::State;
 use tonic::{Request, Response, Status};
 
@@ -11,13 +12,26 @@ fn device(state: &State, resource: &str, id: &str) -> pb::Devices {
     pb::Devices { resource: resource.into(), ids: vec![id.into()], topology }
 }
 
-fn of_pod(state: &State, pod: Pod) -> pb::PodResources {
+fn claim(Granted { claim, devices, .. }: Granted) -> pb::Claim {
+    let devices = devices.into_iter().map(|one| pb::ClaimedDevice {
+        cdi_devices: one.cdi_ids.into_iter().map(|name| CdiDevice { name }).collect(),
+        driver: one.driver,
+        pool: one.pool,
+        name: one.name,
+        share_id: one.share_id,
+    });
+    pb::Claim { name: claim.name, namespace: claim.namespace, devices: devices.collect() }
+}
+
+fn of_pod(state: &State, claims: &Claims, pod: Pod) -> pb::PodResources {
     let containers = pod.containers.into_iter().filter(|one| !one.is_init).map(|container| {
         let mut devices = Vec::new();
         for one in state.of_container(&pod.uid, &container.name) {
             devices.extend(one.ids.iter().map(|id| device(state, &one.resource, id)));
         }
-        pb::ContainerResources { name: container.name, devices }
+        let claims =
+            claims.of_container(&pod.uid, &container.name).into_iter().map(claim).collect();
+        pb::ContainerResources { name: container.name, devices, claims }
     });
     pb::PodResources { containers: containers.collect(), name: pod.name, namespace: pod.namespace }
 }
@@ -25,7 +39,10 @@ fn of_pod(state: &State, pod: Pod) -> pb::PodResources {
 fn all(manager: &Manager) -> Vec<pb::PodResources> {
     let pods = manager.pods.get().map(|pods| pods.list()).unwrap_or_default();
     let state = manager.state.lock();
-    pods.into_iter().filter(|pod| !pod.name.is_empty()).map(|pod| of_pod(&state, pod)).collect()
+    pods.into_iter()
+        .filter(|pod| !pod.name.is_empty())
+        .map(|pod| of_pod(&state, &manager.claims, pod))
+        .collect()
 }
 
 #[tonic::async_trait]

@@ -45,7 +45,8 @@ pub enum Hook {
 
 /// A transaction on one table.
 pub struct Batch {
-    family: Family,
+    /// `NFPROTO_*` constant.
+    family: u8,
     table: String,
     /// Type, flags and payload of each message.
     messages: Vec<(u16, u16, Vec<u8>)>,
@@ -56,8 +57,14 @@ pub struct Batch {
 impl Batch {
     /// An empty transaction.
     pub fn new(family: Family, table: &str) -> Self {
-        let table = table.to_owned();
+        let (family, table) = (family as u8, table.to_owned());
         Self { family, table, messages: Vec::new(), labels: Vec::new(), sets: 0 }
+    }
+
+    /// An empty transaction on a table that sees the frames of interfaces.
+    pub fn netdev(table: &str) -> Self {
+        const NFPROTO_NETDEV: u8 = 5;
+        Self { family: NFPROTO_NETDEV, ..Self::new(Family::Inet, table) }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -120,6 +127,20 @@ impl Batch {
             NLM_F_CREATE,
             &message,
             format!("create chain {name} ({chain_type})"),
+        );
+    }
+
+    /// Creates a base chain of a [`netdev`](Self::netdev) table for the frames that an interface sends.
+    pub fn egress_chain(&mut self, name: &str, interface: &str) {
+        const NF_NETDEV_EGRESS: u32 = 1;
+        let mut message = Message::new();
+        message.text(1, &self.table).text(3, name).text(7, "filter");
+        message.nest(4, |hook| _ = hook.u32(1, NF_NETDEV_EGRESS).u32(2, 0).text(3, interface));
+        self.push(
+            NFT_MSG_NEWCHAIN,
+            NLM_F_CREATE,
+            &message,
+            format!("create chain {name} (egress)"),
         );
     }
 
@@ -252,7 +273,7 @@ impl Batch {
             // One acknowledgement is sufficient, because errors are always reported.
             let ack = if at + 1 == last { NLM_F_ACK } else { 0 };
             let flags = NLM_F_REQUEST | flags | ack;
-            write_message(&mut bytes, (kind, flags), sequence, (self.family as u8, 0), &payload);
+            write_message(&mut bytes, (kind, flags), sequence, (self.family, 0), &payload);
         }
         write_message(
             &mut bytes,

@@ -111,6 +111,19 @@ impl Expressions {
         self.payload(to, NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2)
     }
 
+    /// Loads the source port.
+    pub fn source_port(self, to: Register) -> Self {
+        self.payload(to, NFT_PAYLOAD_TRANSPORT_HEADER, 0, 2)
+    }
+
+    /// Loads the group of the process that opened the packet's socket. Continues only if there is one.
+    pub fn socket_group(self, to: Register) -> Self {
+        const NFT_META_SKGID: u32 = 11;
+        self.add("meta", |m| {
+            m.u32(1, to.number()).u32(2, NFT_META_SKGID);
+        })
+    }
+
     /// Replaces the IPv4 source address of this packet alone.
     pub fn set_source(self, from: Register) -> Self {
         self.set_address(from, 12)

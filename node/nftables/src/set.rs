@@ -119,12 +119,20 @@ pub struct SetSpec {
     has_intervals: bool,
     /// Maximum number of elements, if packets add them.
     limit: Option<u32>,
+    timeout_millis: Option<u64>,
 }
 
 impl SetSpec {
     /// A set whose key has one to five fields.
     pub fn new(name: impl Into<String>, key: &[DataType]) -> Self {
-        Self { name: name.into(), key: key.to_vec(), data: None, has_intervals: false, limit: None }
+        Self {
+            name: name.into(),
+            key: key.to_vec(),
+            data: None,
+            has_intervals: false,
+            limit: None,
+            timeout_millis: None,
+        }
     }
 
     /// Makes it a map.
@@ -142,6 +150,11 @@ impl SetSpec {
         Self { limit: Some(limit), ..self }
     }
 
+    /// Lets elements expire this long after they were added.
+    pub fn expiring(self, millis: u64) -> Self {
+        Self { timeout_millis: Some(millis), ..self }
+    }
+
     /// Whether an element has a range for each of several fields.
     fn has_field_ranges(&self) -> bool {
         self.has_intervals && self.key.len() > 1
@@ -152,9 +165,13 @@ impl SetSpec {
         let flags = flag(self.has_intervals, NFT_SET_INTERVAL)
             | flag(self.data.is_some(), NFT_SET_MAP)
             | flag(self.limit.is_some(), NFT_SET_TIMEOUT | NFT_SET_EVAL)
+            | flag(self.timeout_millis.is_some(), NFT_SET_TIMEOUT)
             | flag(self.has_field_ranges(), NFT_SET_CONCAT);
         let (number, size) = number_and_size(&self.key);
         message.text(2, &self.name).u32(3, flags).u32(4, number).u32(5, size);
+        if let Some(millis) = self.timeout_millis {
+            message.u64(11, millis);
+        }
         let mut notes = user_data(0, &byte_order(&self.key));
         match &self.data {
             None => {}

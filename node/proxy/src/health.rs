@@ -93,6 +93,11 @@ impl Health {
         if let Some(address) = config.metrics_address.filter(|_| config.services) {
             health.listen(address, |path| match path {
                 "/metrics" => respond(StatusCode::OK, stdx::metrics::MEDIA_TYPE, metrics::encode()),
+                "/healthz" => respond(StatusCode::OK, "text/plain", "ok".into()),
+                "/metrics/slis" => {
+                    let text = client::metrics::health_checks(&[("ping", "healthz", true)]);
+                    respond(StatusCode::OK, stdx::metrics::MEDIA_TYPE, text)
+                }
                 "/proxyMode" => respond(StatusCode::OK, "text/plain", "nftables".into()),
                 _ => not_found(),
             });

@@ -1,5 +1,7 @@
 //! Metrics of the proxy, with kube-proxy's names.
 
+use jiff::Timestamp;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::sync::LazyLock;
 use std::time::Duration;
 use stdx::IpFamily;
@@ -8,7 +10,7 @@ use stdx::metrics::{self, HistogramVec, IntCounterVec, IntGaugeVec};
 const LABELS: &[&str] = &["ip_family"];
 
 static DURATION: LazyLock<HistogramVec> = LazyLock::new(|| {
-    let bounds: Vec<f64> = (0..15).map(|power| 0.001 * f64::from(1 << power)).collect();
+    let bounds = metrics::exponential_bounds(0.001, 2.0, 15);
     let help = "Duration of an update of the rules.";
     metrics::histograms("kubeproxy_sync_proxy_rules_duration_seconds", help, LABELS, &bounds)
 });
@@ -24,13 +26,45 @@ static DELETED_FLOWS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let help = "Stale flows deleted from connection tracking.";
     metrics::counters("kubeproxy_conntrack_reconciler_deleted_entries_total", help, LABELS)
 });
+static PROGRAMMING: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let seconds = (1..60).chain((60..120).step_by(5)).chain((120..=300).step_by(30));
+    let bounds: Vec<f64> =
+        [0.25, 0.5].into_iter().chain(seconds.map(|one: u16| f64::from(one))).collect();
+    let help = "Time from the change of a Pod or Service until its rules are in effect.";
+    metrics::histograms("kubeproxy_network_programming_duration_seconds", help, LABELS, &bounds)
+});
+
+/// Change of a Pod or Service that has caused a version of an EndpointSlice.
+#[derive(PartialEq)]
+pub(crate) struct Trigger {
+    family: IpFamily,
+    pub(crate) time: Timestamp,
+}
+
+impl Trigger {
+    pub(crate) fn of(slice: &EndpointSlice) -> Option<Self> {
+        let time = slice
+            .metadata
+            .annotations
+            .as_ref()?
+            .get("endpoints.kubernetes.io/last-change-trigger-time")?;
+        let family =
+            IpFamily::BOTH.into_iter().find(|family| family.name() == slice.address_type)?;
+        Some(Self { family, time: time.parse().ok()? })
+    }
+
+    pub(crate) fn record_programmed(self) {
+        let seconds = Timestamp::now().duration_since(self.time).as_secs_f64();
+        PROGRAMMING.with_label_values(&[self.family.name()]).observe(seconds.max(0.0));
+    }
+}
 
 pub(crate) fn record_update(family: IpFamily, duration: Duration, has_succeeded: bool) {
     let labels = [family.name()];
     DURATION.with_label_values(&labels).observe(duration.as_secs_f64());
     FAILURES.with_label_values(&labels).inc_by((!has_succeeded).into());
     if has_succeeded {
-        LAST_UPDATE.with_label_values(&labels).set(jiff::Timestamp::now().as_second());
+        LAST_UPDATE.with_label_values(&labels).set(Timestamp::now().as_second());
     }
 }
 
@@ -40,9 +74,6 @@ pub(crate) fn record_deleted_flow(family: IpFamily) {
 
 /// Metrics of the proxy and the process. The agent's are left out, because they need authorization.
 pub(crate) fn encode() -> String {
-    let is_public = |line: &&str| {
-        let name = line.trim_start_matches("# HELP ").trim_start_matches("# TYPE ");
-        name.starts_with("kubeproxy_") || name.starts_with("process_")
-    };
-    metrics::encode().split_inclusive('\n').filter(is_public).collect()
+    let public = ["kubeproxy_", "rest_client_", "kubernetes_build_info"];
+    metrics::encode_where(&|name| public.iter().any(|prefix| name.starts_with(prefix)))
 }

@@ -4,6 +4,7 @@
 
 use crate::dataplane::Dataplane;
 use crate::health::Health;
+use crate::metrics::Trigger;
 use crate::plan::{self, Owner, Rules};
 use crate::saved_rules::SavedRules;
 use crate::{Config, Error, HostPorts, host_addresses};
@@ -44,6 +45,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct ChangeTracker {
     owners: Mutex<BTreeSet<Owner>>,
     changed: Notify,
+    triggers: Mutex<Vec<Trigger>>,
     /// Addresses that pods have lost.
     pub(crate) released: Mutex<BTreeSet<IpAddr>>,
     /// Notified when the host ports of all pods are set.
@@ -162,6 +164,7 @@ impl Sync {
                     audit_at = audit_at.min(Instant::now() + SETTLE_TIME);
                 }
             }
+            let triggers = std::mem::take(&mut *self.changes.triggers.lock());
             let released = std::mem::take(&mut *self.changes.released.lock());
             let rules = Arc::new(self.take_changed(is_listed, has_saved_rules));
             // The first commit after the list replaces an inherited table, even without changes.
@@ -181,6 +184,7 @@ impl Sync {
             }
             self.health.update(&rules);
             failures.record(&result);
+            triggers.into_iter().filter(|_| result.is_ok()).for_each(Trigger::record_programmed);
             if result.is_err() {
                 // The audit replaces the whole table after a failed commit.
                 shutdown.guard(tokio::time::sleep(RETRY_DELAY)).await;
@@ -222,8 +226,16 @@ impl Sync {
         self.services.on_event_until(shutdown, move |change: Change<Service>| {
             changes.add(owner_of(change.object()));
         });
-        let changes = self.changes.clone();
+        let (changes, start) = (self.changes.clone(), jiff::Timestamp::now());
         self.slices.on_event_until(shutdown, move |change: Change<EndpointSlice>| {
+            let trigger = match &change {
+                Change::Added(new) => Trigger::of(new),
+                Change::Updated { old, new } => {
+                    Trigger::of(new).filter(|new| Trigger::of(old).as_ref() != Some(new))
+                }
+                Change::Deleted(_) => None,
+            };
+            changes.triggers.lock().extend(trigger.filter(|trigger| trigger.time > start));
             if let Change::Updated { old, .. } = &change
                 && let Some(name) = service_name_of(old)
             {

@@ -43,6 +43,11 @@ fn initial_voters(config: &Config) -> BTreeMap<u64, Node> {
 ///
 /// Returns the [`meta`](crate::StateMachine::meta) that the state machine must have.
 pub async fn create_restored_log(config: &Config) -> Result<Bytes, Error> {
+    create_successor_log(config, &[]).await
+}
+
+/// [`create_restored_log`] for a cluster that ends the members of the clusters with these ids.
+pub async fn create_successor_log(config: &Config, predecessors: &[u64]) -> Result<Bytes, Error> {
     config.check()?;
     let failed =
         |source| Error::io(format!("creating the log in {}", config.data_dir.display()), source);
@@ -50,6 +55,9 @@ pub async fn create_restored_log(config: &Config) -> Result<Bytes, Error> {
     let mut log = LogStore::open(config).await.map_err(failed)?;
     if log.get_log_state().await.map_err(failed)?.last_log_id.is_some() {
         return Err(Error::Config(format!("{} has a log already", config.data_dir.display())));
+    }
+    if !predecessors.is_empty() {
+        Identity::write_predecessors(&log, predecessors).await?;
     }
     let identity = Identity::load(config, &log).await?;
     identity.incarnations.update(|record| record.is_restored = true).await?;
@@ -59,6 +67,8 @@ pub async fn create_restored_log(config: &Config) -> Result<Bytes, Error> {
     log.save_vote(&Vote::new(at.leader_id.term, first)).await.map_err(failed)?;
     log.purge(at).await.map_err(failed)?;
     log.sync().await.map_err(failed)?;
+    // Releases the lock now: the member may start at once.
+    log.close().await.map_err(failed)?;
     let members = Membership::new(vec![voters.keys().copied().collect()], voters)
         .map_err(|error| Error::Config(error.to_string()))?;
     let stored = StoredMembership::new(Some(at), members);

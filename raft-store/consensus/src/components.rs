@@ -192,6 +192,8 @@ impl Components {
                         stop.guard(detector.investigate(id)).await;
                     });
                 }
+                // An exclusion ends the member too, with advice for the operator.
+                PeerEvent::Removed if self.identity.incarnations.is_excluded() => {}
                 PeerEvent::Removed => self.lifecycle.finish(Outcome::Removed),
             }
         }

@@ -85,7 +85,7 @@ async fn recover(
 }
 
 /// Returns the newest membership, and the members of all memberships from the applied one on.
-async fn read_members(
+pub(crate) async fn read_members(
     log: &mut LogStore,
     applied: &SnapshotMeta,
     last: LogId,

@@ -154,6 +154,11 @@ impl Handle {
         self.components.identity.cluster().unwrap_or(0)
     }
 
+    /// Ids of the clusters that were replaced by a recovery on this member.
+    pub fn predecessors(&self) -> &[u64] {
+        &self.components.identity.predecessors
+    }
+
     pub fn role(&self) -> Role {
         let (state, leadership) = leadership::state(&self.components.replica.raft);
         types::role(state, leadership.leader == Some(self.id()))

@@ -9,12 +9,15 @@ use crate::{Config, Error, config, incarnation::Incarnations, log::LogStore};
 
 /// Name of the note with the identity: both ids, big endian. A cluster id of 0 is not known yet.
 const IDENTITY_NOTE: &str = "identity";
+/// Name of the note with the ids of replaced clusters, big endian.
+const PREDECESSORS_NOTE: &str = "predecessors";
 
 /// Ids of this member and its cluster.
 pub(crate) struct Identity {
     id: u64,
     /// 0 while unknown.
     cluster: AtomicU64,
+    pub(crate) predecessors: Vec<u64>,
     pub(crate) incarnations: Arc<Incarnations>,
 }
 
@@ -40,7 +43,29 @@ impl Identity {
             )));
         }
         incarnations.update(|record| record.configured_id = config.id).await?;
-        Ok(Self { id, cluster: AtomicU64::new(cluster), incarnations })
+        let predecessors = Self::saved_predecessors(log)?;
+        Ok(Self { id, cluster: AtomicU64::new(cluster), predecessors, incarnations })
+    }
+
+    pub(crate) fn saved_predecessors(log: &LogStore) -> Result<Vec<u64>, Error> {
+        let note = log
+            .note(PREDECESSORS_NOTE)
+            .map_err(|source| Error::io("reading the member's identity", source))?;
+        Ok(note
+            .unwrap_or_default()
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|id| u64::from_be_bytes(*id))
+            .collect())
+    }
+
+    pub(crate) async fn write_predecessors(log: &LogStore, ids: &[u64]) -> Result<(), Error> {
+        let ids = std::collections::BTreeSet::from_iter(ids);
+        let written = log
+            .set_note(PREDECESSORS_NOTE, ids.iter().flat_map(|id| id.to_be_bytes()).collect())
+            .await;
+        written.map_err(|source| Error::io("writing the member's identity", source))
     }
 
     /// Returns the ids of member and cluster beside a log, if the log is not new.

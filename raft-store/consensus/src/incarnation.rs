@@ -163,6 +163,10 @@ impl Incarnations {
         .await;
     }
 
+    pub(crate) fn is_excluded(&self) -> bool {
+        self.record.borrow().exclusion() != Exclusion::None
+    }
+
     /// Waits until this member is excluded.
     pub(crate) async fn excluded(&self) -> Exclusion {
         let mut record = self.record.subscribe();
@@ -189,7 +193,13 @@ pub(crate) fn explain(exclusion: Exclusion, id: u64) -> String {
         let cause = format!("member {id:x} has already been bootstrapped, and its data is missing");
         (cause, format!("`etcdctl member remove {id:x}` and "))
     } else {
-        (format!("{} by --force-new-cluster on another member", Error::Removed), String::new())
+        (
+            format!(
+                "{} by --force-new-cluster on another member, or by its recovery",
+                Error::Removed
+            ),
+            String::new(),
+        )
     };
     format!(
         "{cause}. To replace it, run {removal}`etcdctl member add`, then start it with an empty data directory and \

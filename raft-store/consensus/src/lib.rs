@@ -65,12 +65,13 @@ mod snapshot;
 mod start;
 mod state_machine;
 mod status;
+mod succession;
 mod task_group;
 mod types;
 mod wire;
 
 pub use crate::config::PROPOSE_TIMEOUT;
-pub use bootstrap::create_restored_log;
+pub use bootstrap::{create_restored_log, create_successor_log};
 pub use config::{
     Config, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DEFAULT_KEEP_ENTRIES, Initial, Member, PeerTls,
     cluster_id, member_id,
@@ -84,6 +85,7 @@ pub use reserve::{FullDiskTimer, Reserve, is_full, storage_error};
 pub use start::{listen, start, start_on};
 pub use state_machine::{Entry, LeaderService, Payload, StateMachine};
 pub use status::{Divergence, Role, Status};
+pub use succession::{prepare_forced_start, read_lineage};
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use crate::{identity::Identity, log::LogStore, types::Membership};
 
 /// Message of the status that rejects a removed member; part of the protocol between members.
-const REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
+pub(crate) const REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
 /// Name of the note that lists removed members.
 const REMOVED_NOTE: &str = "removed";
 

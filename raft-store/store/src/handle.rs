@@ -117,6 +117,26 @@ impl Handle {
         Ok(self.txn_reserved(request).await?.0)
     }
 
+    /// Runs a writing transaction of up to 24 MiB, with any number of operations. The configured size limit applies to
+    /// each operation. Network clients can't call this.
+    pub async fn bulk_txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        validation::check_txn(&request, Limits { txn_ops: usize::MAX })?;
+        let sizes = request.success.iter().chain(&request.failure).map(prost::Message::encoded_len);
+        if sizes.max() > Some(self.inner.config.max_request_bytes) {
+            return Err(Error::RequestTooLarge);
+        }
+        self.inner.space.check(validation::txn_bytes(&request)).await?;
+        let identity = self.identify().await?;
+        let request = InternalRaftRequest { txn: Some(request), ..Default::default() };
+        let Applied::Txn(mut response) =
+            self.inner.proposer.propose_bulk(&identity, request).await?
+        else {
+            return Err(mismatched_result());
+        };
+        self.inner.fill_header(&mut response.header);
+        Ok(response)
+    }
+
     /// [`txn`](Self::txn) with the memory reservation of the response.
     pub(crate) async fn txn_reserved(
         &self,

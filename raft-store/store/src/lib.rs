@@ -37,6 +37,7 @@ mod cors;
 mod disk_space;
 mod dump;
 mod error;
+mod export;
 #[cfg(test)]
 mod fuzz;
 mod gateway;
@@ -53,6 +54,8 @@ mod metrics;
 mod pending;
 mod proposals;
 mod read_barrier;
+pub mod recovery;
+mod replacement;
 mod serve;
 pub mod snapshot;
 mod snapshot_file;
@@ -71,8 +74,10 @@ pub use consensus::{Faults, Initial, Member, PeerTls, Role, Status};
 pub use cors::CorsConfig;
 pub use dump::dump_log;
 pub use error::Error;
+pub use export::export;
 pub use handle::Handle;
 pub use member::{start, start_on};
+pub use metrics::exposition::set_extra_metrics;
 pub use serve::{Address, Listen, Serves, Serving, bind, serve, serve_on};
 pub use watch::{WatchBatch, WatchEvent, WatchSpec, Watcher};
 

@@ -97,6 +97,8 @@ pub async fn start_on<L: stdx::serve::Accept>(
     );
     let tokens = Tokens::new(&config.auth_token, config.auth_token_ttl)?;
     if config.environment.disk.is_none() {
+        crate::replacement::undo_interrupted(&config.data_dir)
+            .map_err(|error| Error::Start(format!("{}: {error}", config.data_dir.display())))?;
         config.reserve = disk_space::create_reserve(&config.data_dir);
     }
     let machine = Arc::new(open(&config, tokens).await?);
@@ -133,7 +135,7 @@ pub async fn start_on<L: stdx::serve::Accept>(
     Ok(Handle { inner: components, caller: Caller::Process })
 }
 
-async fn open(config: &Config, tokens: Tokens) -> Result<Machine, Error> {
+pub(crate) async fn open(config: &Config, tokens: Tokens) -> Result<Machine, Error> {
     let opened = config.clone();
     let machine = stdx::simulated::blocking(move || Machine::open(&opened, tokens)).await;
     machine.flatten().map_err(|error| {

@@ -21,6 +21,9 @@ use crate::{
     state_machine::Machine,
 };
 
+/// Size limit of a bulk transaction; below that of a log entry.
+const MAX_BULK_BYTES: usize = 24 << 20;
+
 /// Error for a result that doesn't match its request: a broken invariant.
 pub(crate) fn mismatched_result() -> Error {
     Error::Internal("the state machine returned a result of another type".to_owned())
@@ -63,7 +66,17 @@ impl Proposer {
         request: InternalRaftRequest,
     ) -> impl Future<Output = Result<Applied, Error>> {
         // Encoded at once, so that the future doesn't contain the large request.
-        let proposal = self.register(identity, request);
+        let proposal = self.register(identity, request, self.max_request_bytes);
+        async move { self.commit(proposal?).await }
+    }
+
+    /// [`propose_as`](Self::propose_as) with a limit of [`MAX_BULK_BYTES`].
+    pub(crate) fn propose_bulk(
+        &self,
+        identity: &Identity,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<Applied, Error>> {
+        let proposal = self.register(identity, request, self.max_request_bytes.max(MAX_BULK_BYTES));
         async move { self.commit(proposal?).await }
     }
 
@@ -71,6 +84,7 @@ impl Proposer {
         &self,
         identity: &Identity,
         request: InternalRaftRequest,
+        max_bytes: usize,
     ) -> Result<Proposal<'_>, Error> {
         if self.machine.is_fenced() {
             return Err(Error::Corrupt);
@@ -79,7 +93,7 @@ impl Proposer {
         let (id, result) = pending.register()?;
         let registered = Registered { pending, id };
         let payload = encode(request, identity, id);
-        if payload.len() > self.max_request_bytes {
+        if payload.len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
         Ok(Proposal { payload, result, registered })

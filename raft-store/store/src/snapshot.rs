@@ -104,6 +104,36 @@ pub fn contents(file: &Path) -> Result<Contents, Error> {
     read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
 }
 
+/// Reads the versions of the wanted keys in a snapshot file, oldest first, and its compacted revision; blocks.
+/// A deletion has version 0.
+pub fn versions(
+    file: &Path,
+    is_wanted: &dyn Fn(&[u8]) -> bool,
+) -> Result<(Vec<KeyValue>, i64), Error> {
+    let read = || {
+        let length = fs::metadata(file)?.len();
+        let (mut found, mut compacted) = (Vec::new(), 0);
+        let reader = Reader::open(file, length - checksum_length(length))?;
+        reader.visit(b"meta", |key, value| {
+            if key.ends_with(b"CompactRev") {
+                compacted = compacted.max(parse_revision(value)?.0.main);
+            }
+            Ok(())
+        })?;
+        reader.visit(b"key", |key, value| {
+            let (revision, is_deletion) = parse_revision(key)?;
+            let stored = KeyValue::decode(value).map_err(io::Error::other)?;
+            if is_wanted(&stored.key) {
+                let version = if is_deletion { 0 } else { stored.version };
+                found.push(KeyValue { mod_revision: revision.main, version, ..stored });
+            }
+            Ok(())
+        })?;
+        Ok((found, compacted))
+    };
+    read().map_err(|error: io::Error| failed(format!("snapshot {}", file.display()), &error))
+}
+
 /// Restores a member's data directory from a snapshot. All members of a new cluster must be
 /// restored from the same one.
 pub async fn restore(restore: Restore) -> Result<(), Error> {
@@ -118,7 +148,7 @@ pub async fn restore(restore: Restore) -> Result<(), Error> {
         return Err(Error::Start(text));
     }
     let existed = dir.exists();
-    let made = make(restore).await;
+    let made = make(restore, &[], None).await;
     if made.is_err() {
         // Only what was created: the directory may be a mount point or a link, or have an owner that was chosen for it.
         let removed =
@@ -132,7 +162,11 @@ pub async fn restore(restore: Restore) -> Result<(), Error> {
     made
 }
 
-async fn make(restore: Restore) -> Result<(), Error> {
+pub(crate) async fn make(
+    restore: Restore,
+    predecessors: &[u64],
+    recovered_at: Option<i64>,
+) -> Result<(), Error> {
     let mut config = crate::Config::new(
         &restore.name,
         restore.data_dir.clone(),
@@ -147,14 +181,17 @@ async fn make(restore: Restore) -> Result<(), Error> {
     }
     directory::create_private(&restore.data_dir)
         .map_err(|error| Error::Start(error.to_string()))?;
-    let applied = consensus::create_restored_log(&config.consensus()).await?;
+    let applied = consensus::create_successor_log(&config.consensus(), predecessors).await?;
     blocking(move || {
         let write = || {
             let length = fs::metadata(&restore.file)?.len();
             let reader = Reader::open(&restore.file, length - checksum_length(length))?;
             let disk = import::empty_state(&restore.data_dir.join("store"))?;
-            let changes =
-                Changes { bump: restore.bump_revision, mark_compacted: restore.mark_compacted };
+            let changes = Changes {
+                bump: restore.bump_revision,
+                mark_compacted: restore.mark_compacted,
+                recovered_at,
+            };
             import::import(&reader, &disk, changes, &applied)
         };
         write().map_err(|error| failed(format!("restoring {}", restore.file.display()), &error))
@@ -232,7 +269,7 @@ fn failed(what: String, error: &io::Error) -> Error {
     Error::Start(format!("{what}: {error}"))
 }
 
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     match tokio::task::spawn_blocking(work).await {

@@ -2,7 +2,6 @@
 //! count less, so that not all Pods of an image end up on one node.
 
 use crate::{
-    event::Event,
     framework::{MAX_SCORE, Plugin, Scorer, Snapshot},
     node_info::NodeInfo,
     pod_info::PodInfo,
@@ -33,14 +32,6 @@ fn normalized(image: &str) -> String {
 }
 
 impl Plugin for ImageLocality {
-    fn name(&self) -> &'static str {
-        "ImageLocality"
-    }
-
-    fn weight(&self) -> i64 {
-        1
-    }
-
     #[expect(clippy::cast_precision_loss, reason = "counts of nodes are far below 2^52")]
     fn pre_score<'a>(
         &self,
@@ -63,10 +54,6 @@ impl Plugin for ImageLocality {
             .collect();
         let max = MAX_SIZE_PER_CONTAINER * i64::try_from(images.len()).unwrap_or(1);
         Some(Box::new(Sizes { images, max }))
-    }
-
-    fn queueing_hint(&self, _event: &Event, _pod: &PodInfo) -> bool {
-        false
     }
 }
 

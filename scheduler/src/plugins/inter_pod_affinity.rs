@@ -3,16 +3,33 @@
 
 use crate::{
     event::Event,
-    framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::{AffinityTerm, PodInfo},
     topology_counts::{CountedPods, TermKind, Topology, TopologyCounts},
 };
+use serde::Deserialize;
 
-/// Weight of other Pods' required affinity terms in scores.
-const REQUIRED_AFFINITY_WEIGHT: i64 = 1;
+#[derive(Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct InterPodAffinity {
+    /// Weight of other Pods' required affinity terms in scores.
+    hard_pod_affinity_weight: i64,
+    /// Whether Pods without preferred terms of their own get no score.
+    ignore_preferred_terms_of_existing_pods: bool,
+}
 
-pub(crate) struct InterPodAffinity;
+impl Default for InterPodAffinity {
+    fn default() -> Self {
+        Self { hard_pod_affinity_weight: 1, ignore_preferred_terms_of_existing_pods: false }
+    }
+}
+
+pub(crate) fn build(args: &mut Args) -> Box<dyn Plugin> {
+    let plugin: InterPodAffinity = args.parse();
+    args.check_range("hardPodAffinityWeight", plugin.hard_pod_affinity_weight, 0..=100);
+    Box::new(plugin)
+}
 
 /// Counts of existing Pods that matter for filtering.
 struct ExistingPods<'a> {
@@ -92,7 +109,7 @@ struct Preferences {
 }
 
 impl Preferences {
-    fn new(pod: &PodInfo, snapshot: &Snapshot) -> Self {
+    fn new(pod: &PodInfo, snapshot: &Snapshot, required_weight: i64) -> Self {
         let mut parts = Vec::new();
         let mut add = |pods, term: &AffinityTerm, weight| {
             let counts = snapshot.count(pods, Topology::of(&term.topology_key));
@@ -105,7 +122,7 @@ impl Preferences {
         }
         for term in snapshot.terms_matching(TermKind::Required, pod) {
             let pods = CountedPods::WithTerm(TermKind::Required, term.clone());
-            add(pods, &term, REQUIRED_AFFINITY_WEIGHT);
+            add(pods, &term, required_weight);
         }
         for term in snapshot.terms_matching(TermKind::Preferred, pod) {
             let pods = CountedPods::WithTerm(TermKind::Preferred, term.clone());
@@ -116,14 +133,6 @@ impl Preferences {
 }
 
 impl Plugin for InterPodAffinity {
-    fn name(&self) -> &'static str {
-        "InterPodAffinity"
-    }
-
-    fn weight(&self) -> i64 {
-        2
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         let existing = ExistingPods::new(pod, snapshot);
         if existing.is_irrelevant() {
@@ -138,8 +147,50 @@ impl Plugin for InterPodAffinity {
         snapshot: &Snapshot<'a>,
         _feasible: &[&'a NodeInfo],
     ) -> Option<Box<dyn Scorer + 'a>> {
-        let preferences = Preferences::new(pod, snapshot);
+        let has_own = !pod.affinity.preferred.is_empty() || !pod.affinity.preferred_anti.is_empty();
+        if self.ignore_preferred_terms_of_existing_pods && !has_own {
+            return None;
+        }
+        let preferences = Preferences::new(pod, snapshot, self.hard_pod_affinity_weight);
         (!preferences.parts.is_empty()).then(|| Box::new(preferences) as Box<dyn Scorer>)
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let (existing, mut found) = (ExistingPods::new(pod, snapshot), Vec::new());
+        let remove = |kind: &str| {
+            let path =
+                format!("/spec/affinity/{kind}/requiredDuringSchedulingIgnoredDuringExecution");
+            Fix::remove(format!("remove the required {kind}"), &path)
+        };
+        let describe = |(term, counts): (&AffinityTerm, &TopologyCounts)| {
+            let key = &term.topology_key;
+            node.label(key).map_or_else(
+                || format!("{} has no {key}", node.name),
+                |value| format!("{key}={value} has {}", counts.at(node)),
+            )
+        };
+        if !existing.satisfies_affinity(node) {
+            let counts =
+                Vec::from_iter(pod.affinity.required.iter().zip(&existing.affinity).map(describe));
+            let message =
+                format!("needs a Pod that matches its podAffinity, {}", counts.join(", "));
+            found.push(Finding::new(message).with(remove("podAffinity")));
+        }
+        let mut anti = pod.affinity.required_anti.iter().zip(&existing.anti_affinity);
+        if let Some(count) = anti.find(|(_, counts)| counts.at(node) > 0).map(describe) {
+            let message = format!("avoids Pods that match its podAntiAffinity, {count}");
+            found.push(Finding::new(message).with(remove("podAntiAffinity")));
+        }
+        if let Some(count @ 1..) =
+            existing.with_anti_affinity.iter().map(|counts| counts.at(node)).max()
+        {
+            let fix = Fix::advice("add a node, or relax the podAntiAffinity of the running Pods");
+            found.push(
+                Finding::new(format!("is kept away by the podAntiAffinity of {count} Pod(s)"))
+                    .with(fix),
+            );
+        }
+        found
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -10,10 +10,6 @@ use crate::{
 pub(crate) struct NodeName;
 
 impl Plugin for NodeName {
-    fn name(&self) -> &'static str {
-        "NodeName"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         let Some(wanted) = pod.node_name() else { return PreFilter::Skip };
         PreFilter::Check(Box::new(move |node: &NodeInfo| {

@@ -2,7 +2,7 @@
 
 use crate::{
     event::Event,
-    framework::{Plugin, PreFilter, Snapshot, Verdict},
+    framework::{Finding, Fix, Plugin, PreFilter, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
@@ -16,10 +16,6 @@ fn conflicts(pod: &PodInfo, node: &NodeInfo) -> bool {
 }
 
 impl Plugin for NodePorts {
-    fn name(&self) -> &'static str {
-        "NodePorts"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.ports.is_empty() {
             return PreFilter::Skip;
@@ -36,6 +32,17 @@ impl Plugin for NodePorts {
 
     fn is_registered_for(&self, event: &Event) -> bool {
         matches!(event, Event::NodeAdded(_) | Event::PodRemoved(_))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let users =
+            node.pods.iter().flat_map(|other| other.ports.iter().map(move |port| (other, port)));
+        let users = users.filter(|(_, port)| pod.ports.iter().any(|wanted| wanted.conflicts(port)));
+        Vec::from_iter(users.map(|(other, taken)| {
+            let (port, protocol) = (taken.port, &taken.protocol);
+            Finding::new(format!("needs host port {port}/{protocol}, which {} uses", other.key()))
+                .with(Fix::advice(format!("use another host port than {port}")))
+        }))
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

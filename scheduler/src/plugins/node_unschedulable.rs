@@ -2,12 +2,13 @@
 
 use crate::{
     event::Event,
-    framework::{Plugin, PreFilter, Snapshot, Verdict},
+    framework::{Finding, Fix, Plugin, PreFilter, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
 use client::toleration::is_tolerated;
 use k8s_openapi::api::core::v1::Taint;
+use serde_json::json;
 
 /// Taint of cordoned nodes.
 const TAINT: &str = "node.kubernetes.io/unschedulable";
@@ -20,10 +21,6 @@ fn tolerates_cordoned(pod: &PodInfo) -> bool {
 }
 
 impl Plugin for NodeUnschedulable {
-    fn name(&self) -> &'static str {
-        "NodeUnschedulable"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         if tolerates_cordoned(pod) {
             return PreFilter::Skip;
@@ -39,6 +36,14 @@ impl Plugin for NodeUnschedulable {
 
     fn is_registered_for(&self, event: &Event) -> bool {
         event.node().is_some() || matches!(event, Event::SelfChanged { .. })
+    }
+
+    fn explain_node(&self, _pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let patch = vec![json!({"op": "remove", "path": "/spec/unschedulable"})];
+        vec![
+            Finding::new(format!("{} is cordoned", node.name))
+                .with(Fix::uncordon(&node.name, patch)),
+        ]
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -62,10 +62,6 @@ fn missing_driver<'a>(
 }
 
 impl Plugin for NodeVolumeLimits {
-    fn name(&self) -> &'static str {
-        "NodeVolumeLimits"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.claims.is_empty() {
             return PreFilter::Skip;

@@ -4,20 +4,97 @@
 
 use crate::{
     event::Event,
-    framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
     topology_counts::{CountedPods, Topology, TopologyCounts},
 };
+use api::status::FieldError;
 use client::{selector::Selector, toleration::untolerated};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use serde::Deserialize;
+use serde_json::json;
 
 /// Topology key with one domain per node.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 /// Default constraints: topology key and maximum skew.
-const DEFAULT_CONSTRAINTS: [(&str, i64); 2] = [(HOSTNAME, 3), ("topology.kubernetes.io/zone", 5)];
+const DEFAULT_CONSTRAINTS: [(&str, i32); 2] = [(HOSTNAME, 3), ("topology.kubernetes.io/zone", 5)];
 
-pub(crate) struct PodTopologySpread;
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Settings {
+    defaulting_type: String,
+    default_constraints: Vec<TopologySpreadConstraint>,
+}
+
+struct PodTopologySpread {
+    /// Constraints of Pods that have none.
+    defaults: Vec<TopologySpreadConstraint>,
+    /// Whether these are [`DEFAULT_CONSTRAINTS`], which also score nodes without a zone.
+    is_system: bool,
+}
+
+pub(crate) fn build(args: &mut Args) -> Box<dyn Plugin> {
+    let Settings { defaulting_type, default_constraints: mut defaults } = args.parse();
+    let is_system = matches!(defaulting_type.as_str(), "" | "System");
+    if is_system && !defaults.is_empty() {
+        args.invalid("defaultingType", "System", "when .defaultConstraints are not empty");
+    } else if !is_system && defaulting_type != "List" {
+        args.reject(FieldError::not_supported(
+            "defaultingType",
+            defaulting_type,
+            &["System", "List"],
+        ));
+    }
+    for (at, one) in defaults.iter().enumerate() {
+        let field = |name: &str| format!("defaultConstraints[{at}]{name}");
+        let (key, when) = (one.topology_key.as_str(), one.when_unsatisfiable.as_str());
+        if one.max_skew <= 0 {
+            args.invalid(&field(".maxSkew"), one.max_skew, "not in valid range (0, inf)");
+        }
+        args.check_name(&field(".topologyKey"), key);
+        let actions = ["DoNotSchedule", "ScheduleAnyway"];
+        if !actions.contains(&when) {
+            args.reject(FieldError::not_supported(&field(".whenUnsatisfiable"), when, &actions));
+        }
+        if one.label_selector.is_some() {
+            let detail = "constraint must not define a selector, as they deduced for each pod";
+            args.reject(FieldError::forbidden(&field(".labelSelector"), detail));
+        }
+        if defaults[..at]
+            .iter()
+            .any(|one| one.topology_key == key && one.when_unsatisfiable == when)
+        {
+            args.reject(FieldError::duplicate(&field(""), format!("{{{key}, {when}}}")));
+        }
+    }
+    if is_system {
+        defaults.extend(DEFAULT_CONSTRAINTS.map(|(key, max_skew)| TopologySpreadConstraint {
+            topology_key: key.into(),
+            max_skew,
+            when_unsatisfiable: "ScheduleAnyway".into(),
+            ..TopologySpreadConstraint::default()
+        }));
+    }
+    Box::new(PodTopologySpread { defaults, is_system })
+}
+
+impl PodTopologySpread {
+    /// The Pod's own or the default constraints with this `whenUnsatisfiable`.
+    fn constraints(&self, pod: &PodInfo, snapshot: &Snapshot, when: &str) -> Vec<Constraint> {
+        if has_own(pod) {
+            return own(pod, when);
+        }
+        let mut defaults =
+            self.defaults.iter().filter(|one| one.when_unsatisfiable == when).peekable();
+        let Some(selector) = defaults.peek().and_then(|_| snapshot.workloads.selector(pod)) else {
+            return Vec::new();
+        };
+        defaults
+            .map(|one| Constraint { selector: selector.clone(), ..Constraint::compile(one) })
+            .collect()
+    }
+}
 
 /// Compiled topology spread constraint.
 struct Constraint {
@@ -41,6 +118,12 @@ impl Constraint {
             honor_affinity: one.node_affinity_policy.as_deref() != Some("Ignore"),
             honor_taints: one.node_taints_policy.as_deref() == Some("Honor"),
         }
+    }
+
+    /// Count of the emptiest domain; 0 while there are too few domains.
+    fn lowest(&self, counts: &TopologyCounts) -> i64 {
+        let enough = i64::try_from(counts.domains()).unwrap_or(i64::MAX) >= self.min_domains;
+        if enough { counts.lowest() } else { 0 }
     }
 
     /// Counts the matching Pods by domain, on nodes that have all `required` labels.
@@ -85,14 +168,8 @@ fn filter<'a>(
     constraints: Vec<Constraint>,
     domains: Vec<TopologyCounts>,
 ) -> PreFilter<'a> {
-    let lowest: Vec<i64> = constraints
-        .iter()
-        .zip(&domains)
-        .map(|(one, counts)| {
-            let enough = i64::try_from(counts.domains()).unwrap_or(i64::MAX) >= one.min_domains;
-            if enough { counts.lowest() } else { 0 }
-        })
-        .collect();
+    let lowest: Vec<i64> =
+        constraints.iter().zip(&domains).map(|(one, counts)| one.lowest(counts)).collect();
     let matches_itself: Vec<i64> = constraints
         .iter()
         .map(|one| i64::from(one.selector.matches(pod.pod.metadata.labels.as_ref())))
@@ -115,16 +192,8 @@ fn filter<'a>(
 }
 
 impl Plugin for PodTopologySpread {
-    fn name(&self) -> &'static str {
-        "PodTopologySpread"
-    }
-
-    fn weight(&self) -> i64 {
-        2
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
-        let constraints = own(pod, "DoNotSchedule");
+        let constraints = self.constraints(pod, snapshot, "DoNotSchedule");
         if constraints.is_empty() {
             return PreFilter::Skip;
         }
@@ -139,24 +208,51 @@ impl Plugin for PodTopologySpread {
         snapshot: &Snapshot<'a>,
         feasible: &[&'a NodeInfo],
     ) -> Option<Box<dyn Scorer + 'a>> {
-        let mut constraints = own(pod, "ScheduleAnyway");
-        let all_keys = has_own(pod);
-        if !all_keys {
-            let selector = snapshot.workloads.selector(pod)?;
-            let default = |(key, max_skew): (&str, i64)| Constraint {
-                key: key.to_owned(),
-                max_skew,
-                min_domains: 1,
-                selector: selector.clone(),
-                honor_affinity: true,
-                honor_taints: false,
-            };
-            constraints = DEFAULT_CONSTRAINTS.map(default).into();
-        }
+        let constraints = self.constraints(pod, snapshot, "ScheduleAnyway");
+        let all_keys = has_own(pod) || !self.is_system;
         if constraints.is_empty() {
             return None;
         }
         Some(Box::new(Spread::new(pod, snapshot, feasible, constraints, all_keys)))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let constraints = self.constraints(pod, snapshot, "DoNotSchedule");
+        let own = pod
+            .pod
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.topology_spread_constraints.as_deref())
+            .unwrap_or_default();
+        Vec::from_iter(constraints.iter().filter_map(|one| {
+            let (key, counts) = (&one.key, one.count(pod, snapshot, &keys(&constraints)));
+            let at = own.iter().position(|one| {
+                one.topology_key == *key && one.when_unsatisfiable == "DoNotSchedule"
+            });
+            let Some(value) = node.label(key) else {
+                let fix = Fix::advice(format!("give {} the label {key}", node.name));
+                return Some(
+                    Finding::new(format!("spreads over {key}, which {} lacks", node.name))
+                        .with(fix),
+                );
+            };
+            let (there, lowest, allowed) =
+                (counts.domain(counts.domain_of(node)?), one.lowest(&counts), one.max_skew);
+            let skew =
+                there + i64::from(one.selector.matches(pod.pod.metadata.labels.as_ref())) - lowest;
+            let fix = at.map(|at| {
+                let path = format!("/spec/topologySpreadConstraints/{at}/maxSkew");
+                let patch = json!({"op": "add", "path": path, "value": skew});
+                Fix {
+                    cost: 100 - 100 * allowed / skew.max(1),
+                    ..Fix::pod(format!("raise maxSkew for {key} to {skew}"), vec![patch])
+                }
+            });
+            let counts = format!("{key}={value} has {there} Pod(s), the emptiest domain {lowest}");
+            (skew > allowed).then(|| {
+                Finding::new(format!("allows a skew of {allowed}, not {skew}: {counts}")).with(fix)
+            })
+        }))
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {
@@ -164,7 +260,7 @@ impl Plugin for PodTopologySpread {
             let labels = other.pod.metadata.labels.as_ref();
             let constraints = own(pod, "DoNotSchedule");
             other.namespace == pod.namespace
-                && constraints.iter().any(|one| one.selector.matches(labels))
+                && (!has_own(pod) || constraints.iter().any(|one| one.selector.matches(labels)))
         };
         match event {
             Event::PodBound(other) | Event::PodRemoved(other) => concerns(other),

@@ -3,12 +3,13 @@
 
 use crate::{
     event::Event,
-    framework::{Plugin, PreFilter, Scorer, Snapshot, Verdict, normalize_by_highest},
+    framework::{Finding, Fix, Plugin, PreFilter, Scorer, Snapshot, Verdict, normalize_by_highest},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
 use client::toleration::{tolerates, untolerated};
 use k8s_openapi::api::core::v1::Toleration;
+use serde_json::json;
 
 pub(crate) struct TaintToleration;
 
@@ -19,14 +20,6 @@ struct SoftTaints<'a> {
 }
 
 impl Plugin for TaintToleration {
-    fn name(&self) -> &'static str {
-        "TaintToleration"
-    }
-
-    fn weight(&self) -> i64 {
-        3
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, _view: &Snapshot<'a>) -> PreFilter<'a> {
         PreFilter::Check(Box::new(|node: &NodeInfo| {
             match untolerated(&node.taints, &pod.tolerations) {
@@ -51,6 +44,38 @@ impl Plugin for TaintToleration {
 
     fn is_registered_for(&self, event: &Event) -> bool {
         event.node().is_some() || matches!(event, Event::SelfChanged { .. })
+    }
+
+    fn explain_node(&self, pod: &PodInfo, _view: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        let (name, mut tolerations, mut found) = (&node.name, pod.tolerations.clone(), Vec::new());
+        for (at, taint) in node.taints.iter().enumerate() {
+            if untolerated(std::slice::from_ref(taint), &pod.tolerations).is_none() {
+                continue;
+            }
+            let (key, effect, value) = (&taint.key, &taint.effect, taint.value.clone());
+            let text = format!(
+                "{key}{}:{effect}",
+                value.as_ref().map(|value| format!("={value}")).unwrap_or_default()
+            );
+            let fix = match key.strip_prefix("node.kubernetes.io/") {
+                Some("unschedulable") => {
+                    let path = format!("/spec/taints/{at}");
+                    let test = json!({"op": "test", "path": format!("{path}/key"), "value": key});
+                    Fix::uncordon(name, vec![test, json!({"op": "remove", "path": path})])
+                }
+                // A Pod that tolerates such a taint gets the node, but doesn't run.
+                Some(state) => Fix { cost: 250, ..Fix::advice(format!("repair {name} ({state})")) },
+                None => {
+                    let (key, effect) = (Some(key.clone()), Some(effect.clone()));
+                    tolerations.push(Toleration { key, effect, value, ..Toleration::default() });
+                    let path = "/spec/tolerations";
+                    let patch = json!({"op": "add", "path": path, "value": tolerations});
+                    Fix::pod(format!("tolerate {text}"), vec![patch])
+                }
+            };
+            found.push(Finding::new(format!("doesn't tolerate the taint {text}")).with(fix));
+        }
+        found
     }
 
     fn queueing_hint(&self, event: &Event, pod: &PodInfo) -> bool {

@@ -1,28 +1,26 @@
 //! Filters and scores of the plugins on small clusters, compared with upstream's formulas.
 
-use super::*;
 use crate::{
     cycle::{Filters, scores},
-    framework::{Snapshot, Verdict},
+    framework::{PluginData, Snapshot, Verdict},
     node_info::NodeInfo,
     node_info::Nodes,
     pod_info::PodInfo,
-    testing::{Fixed, asking, config, fixed, holding, info, namespaces, node, pod, sized},
-    volumes::AssumedVolumes,
+    testing::{Fixed, asking, fixed, holding, info, namespaces, node, pod, profiles, sized},
 };
 use client::selector::Selector;
 use serde_json::{Value, json};
 
 /// Filter results by node.
 fn verdicts(pod: &PodInfo, nodes: &[NodeInfo]) -> Vec<String> {
-    let (config, namespaces, workloads) = (config(), namespaces(), Fixed(None));
-    let assumed_volumes = AssumedVolumes::new();
+    let (profiles, namespaces, workloads) = (profiles(), namespaces(), Fixed(None));
+    let data = PluginData::default();
     let snapshot = Snapshot::new(
         Nodes::Listed(nodes.iter().collect()),
         &namespaces,
-        &assumed_volumes,
+        &data,
         fixed(&workloads),
-        &config,
+        &profiles.all[0],
     );
     let filters = match Filters::prepare(pod, &snapshot) {
         Ok(filters) => filters,
@@ -40,17 +38,17 @@ fn verdicts(pod: &PodInfo, nodes: &[NodeInfo]) -> Vec<String> {
 fn scored(plugin: &str, pod: &PodInfo, nodes: &[NodeInfo], group: Option<Value>) -> Vec<i64> {
     let group =
         group.map(|selector| Selector::compile(Some(&serde_json::from_value(selector).unwrap())));
-    let (config, namespaces, workloads) = (config(), namespaces(), Fixed(group));
-    let assumed_volumes = AssumedVolumes::new();
+    let (profiles, namespaces, workloads) = (profiles(), namespaces(), Fixed(group));
+    let data = PluginData::default();
     let nodes: Vec<&NodeInfo> = nodes.iter().collect();
     let snapshot = Snapshot::new(
         Nodes::Listed(nodes.clone().into()),
         &namespaces,
-        &assumed_volumes,
+        &data,
         fixed(&workloads),
-        &config,
+        &profiles.all[0],
     );
-    let plugin = PLUGINS.iter().find(|one| one.name() == plugin).unwrap();
+    let plugin = &snapshot.profile.plugins[super::index(plugin).unwrap()].plugin;
     let Some(scorer) = plugin.pre_score(pod, &snapshot, &nodes) else {
         return vec![];
     };
@@ -65,8 +63,8 @@ fn plain(name: &str) -> NodeInfo {
 
 #[test]
 fn the_names_of_the_plugins_are_unique() {
-    for plugin in PLUGINS {
-        assert_eq!(PLUGINS.iter().filter(|one| one.name() == plugin.name()).count(), 1);
+    for plugin in super::REGISTRY {
+        assert_eq!(super::REGISTRY.iter().filter(|one| one.name == plugin.name).count(), 1);
     }
 }
 
@@ -277,16 +275,16 @@ fn nodes_with_the_image_score_higher() {
 
 #[test]
 fn totals_are_weighted_sums() {
-    let (config, namespaces, workloads) = (config(), namespaces(), Fixed(None));
-    let assumed_volumes = AssumedVolumes::new();
+    let (profiles, namespaces, workloads) = (profiles(), namespaces(), Fixed(None));
+    let data = PluginData::default();
     let nodes = [plain("n1"), plain("n2")];
     let nodes: Vec<&NodeInfo> = nodes.iter().collect();
     let snapshot = Snapshot::new(
         Nodes::Listed(nodes.clone().into()),
         &namespaces,
-        &assumed_volumes,
+        &data,
         fixed(&workloads),
-        &config,
+        &profiles.all[0],
     );
     let pod = info(pod("p", json!({})));
     // Taints 3*100; fit 1*97 (100m of 4, 200Mi of 8Gi).

@@ -3,16 +3,21 @@
 
 use crate::{
     event::Event,
-    framework::{MAX_SCORE, Plugin, PreFilter, Scorer, Snapshot, Verdict},
+    framework::{
+        Args, Finding, Fix, MAX_SCORE, Plugin, PreFilter, Reservation, Scorer, Snapshot, Verdict,
+    },
     node_info::NodeInfo,
     pod_info::PodInfo,
+    scoring::Shape,
     volumes::{
-        Claims, Plan, SELECTED_NODE, annotation, capacity::Capacities, class_of, find_volume,
-        is_accessible, size, wanted_size,
+        AssumedVolumes, Claims, Plan, SELECTED_NODE, annotation, binding::Binding,
+        capacity::Capacities, class_of, find_volume, is_accessible, is_bound, key, size,
+        wanted_size,
     },
 };
 use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
-use std::collections::HashMap;
+use serde::Deserialize;
+use std::{collections::HashMap, time::Duration};
 
 /// Provisioner of classes whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -21,7 +26,32 @@ const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bin
 /// Reason if the driver reports too little capacity.
 const NO_SPACE: &str = "node(s) did not have enough free storage";
 
-pub(crate) struct VolumeBinding;
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Settings {
+    bind_timeout_seconds: Option<i64>,
+    shape: Shape,
+}
+
+struct VolumeBinding {
+    timeout: Duration,
+    shape: Shape,
+}
+
+pub(crate) fn build(args: &mut Args) -> Box<dyn Plugin> {
+    let settings: Settings = args.parse();
+    let (seconds, shape) =
+        (settings.bind_timeout_seconds.unwrap_or(600), settings.shape.or_falling());
+    if seconds < 0 {
+        args.invalid(
+            "bindTimeoutSeconds",
+            seconds,
+            "invalid BindTimeoutSeconds, should not be a negative value",
+        );
+    }
+    shape.validate("shape", args);
+    Box::new(VolumeBinding { timeout: Duration::from_secs(seconds.unsigned_abs()), shape })
+}
 
 /// Writes that are necessary to use a node, or the reason why it can't be used.
 fn plan_claims(
@@ -50,7 +80,8 @@ fn plan_claims(
         let found = || {
             let key = key(claim);
             let taken = |name: &str| {
-                let assumed = snapshot.assumed_volumes.get(name).is_some_and(|other| *other != key);
+                let holder = snapshot.data.get::<AssumedVolumes>().and_then(|all| all.0.get(name));
+                let assumed = holder.is_some_and(|other| *other != key);
                 assumed
                     || plan.bind.iter().any(|(one, _)| one.metadata.name.as_deref() == Some(name))
             };
@@ -66,12 +97,6 @@ fn plan_claims(
         }
     }
     Ok(plan)
-}
-
-pub(crate) fn key(claim: &PersistentVolumeClaim) -> String {
-    let meta = &claim.metadata;
-    let namespace = meta.namespace.as_deref().unwrap_or_default();
-    format!("{namespace}/{}", meta.name.as_deref().unwrap_or_default())
 }
 
 /// Whether the class of a claim can provision a volume for a node.
@@ -95,18 +120,10 @@ fn allowed(class: &StorageClass, node: &NodeInfo) -> bool {
         })
 }
 
-/// Writes that are necessary to use the selected node.
-pub(crate) fn plan(pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Option<Plan> {
-    if pod.claims.is_empty() {
-        return Some(Plan::default());
-    }
-    let claims = Claims::look_up(pod, snapshot.volumes).ok()?;
-    plan_claims(&claims, &Capacities::look_up(&claims, snapshot.volumes), snapshot, node).ok()
-}
-
 /// Scores by the share of storage that stays free, averaged over the classes: that of existing
 /// volumes if the Pod gets any, otherwise that of the drivers' pools.
 struct FreeShare<'a> {
+    shape: Shape,
     claims: Claims,
     capacities: Capacities,
     snapshot: Snapshot<'a>,
@@ -130,7 +147,7 @@ impl Scorer for FreeShare<'_> {
         }
         let scores = classes.values().filter_map(|(wanted, total)| {
             let used = (wanted * i128::from(MAX_SCORE)).checked_div(*total)?;
-            Some(MAX_SCORE - i64::try_from(used).ok()?.min(MAX_SCORE))
+            Some(self.shape.score(i64::try_from(used).ok()?))
         });
         let count = i64::try_from(classes.len().max(1)).unwrap_or(1);
         (scores.sum::<i64>() + count / 2) / count
@@ -138,10 +155,6 @@ impl Scorer for FreeShare<'_> {
 }
 
 impl Plugin for VolumeBinding {
-    fn name(&self) -> &'static str {
-        "VolumeBinding"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.claims.is_empty() {
             return PreFilter::Skip;
@@ -160,10 +173,6 @@ impl Plugin for VolumeBinding {
         }))
     }
 
-    fn weight(&self) -> i64 {
-        1
-    }
-
     fn pre_score<'a>(
         &self,
         pod: &'a PodInfo,
@@ -173,7 +182,88 @@ impl Plugin for VolumeBinding {
         let claims = Claims::look_up(pod, snapshot.volumes).ok();
         let claims = claims.filter(|claims| !claims.waiting.is_empty())?;
         let capacities = Capacities::look_up(&claims, snapshot.volumes);
-        Some(Box::new(FreeShare { claims, capacities, snapshot: snapshot.clone() }))
+        Some(Box::new(FreeShare {
+            shape: self.shape.clone(),
+            claims,
+            capacities,
+            snapshot: snapshot.clone(),
+        }))
+    }
+
+    fn reserve(
+        &self,
+        pod: &PodInfo,
+        snapshot: &Snapshot,
+        node: &NodeInfo,
+    ) -> Result<Option<Box<dyn Reservation>>, Verdict> {
+        if pod.claims.is_empty() {
+            return Ok(None);
+        }
+        let claims = Claims::look_up(pod, snapshot.volumes)
+            .map_err(|why| Verdict::Unresolvable(vec![why.into()]))?;
+        let plan =
+            plan_claims(&claims, &Capacities::look_up(&claims, snapshot.volumes), snapshot, node)?;
+        Ok(if plan.is_empty() {
+            None
+        } else {
+            Some(Box::new(Binding { plan, timeout: self.timeout }))
+        })
+    }
+
+    fn explain_pod(&self, pod: &PodInfo, snapshot: &Snapshot) -> Vec<Finding> {
+        Vec::from_iter(pod.claims.iter().filter_map(|one| {
+            let (name, alone) = (&one.name, PodInfo { claims: vec![one.clone()], ..pod.clone() });
+            let reason = Claims::look_up(&alone, snapshot.volumes).err()?;
+            let Some(claim) = snapshot.volumes.claim(&pod.namespace, name) else {
+                return Some(Finding::new(reason).with(
+                    (!one.ephemeral).then(|| Fix::advice(format!("create the claim {name}"))),
+                ));
+            };
+            if is_bound(&claim) || claim.metadata.deletion_timestamp.is_some() {
+                return Some(Finding::new(reason));
+            }
+            let (cause, advice) = match (class_of(&claim), snapshot.volumes.class(class_of(&claim)))
+            {
+                (class @ "", _) => (
+                    "it has no StorageClass".into(),
+                    format!("create a PersistentVolume of class {class:?}"),
+                ),
+                (class, None) => (
+                    format!("there is no StorageClass {class}"),
+                    format!("create the StorageClass {class}"),
+                ),
+                (_, Some(class)) => (
+                    format!("it has no volume from {}", class.provisioner),
+                    format!("see kubectl describe pvc {name}"),
+                ),
+            };
+            Some(
+                Finding::new(format!("claim {name} is not bound: {cause}"))
+                    .with(Fix::advice(advice)),
+            )
+        }))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, node: &NodeInfo) -> Vec<Finding> {
+        Vec::from_iter(pod.claims.iter().filter_map(|one| {
+            let alone = PodInfo { claims: vec![one.clone()], ..pod.clone() };
+            let verdict = self.reserve(&alone, snapshot, node).err()?;
+            let claim = snapshot.volumes.claim(&pod.namespace, &one.name)?;
+            let size =
+                &claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0;
+            let reason = verdict.reasons().join(", ").replace("node(s)", &node.name);
+            let fix = (!is_bound(&claim)).then(|| {
+                Fix::advice(format!("provide {size} for claim {} on {}", one.name, node.name))
+            });
+            Some(
+                Finding::new(format!(
+                    "claim {} ({size}, class {:?}): {reason}",
+                    one.name,
+                    class_of(&claim)
+                ))
+                .with(fix),
+            )
+        }))
     }
 
     fn queueing_hint(&self, event: &Event, _pod: &PodInfo) -> bool {

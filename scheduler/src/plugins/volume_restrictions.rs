@@ -2,7 +2,7 @@
 
 use crate::{
     event::Event,
-    framework::{Plugin, PreFilter, Snapshot, Verdict},
+    framework::{Finding, Fix, Plugin, PreFilter, Snapshot, Verdict},
     node_info::NodeInfo,
     pod_info::PodInfo,
 };
@@ -23,10 +23,6 @@ fn exclusive<'a>(pod: &'a PodInfo, snapshot: &Snapshot) -> HashSet<&'a str> {
 }
 
 impl Plugin for VolumeRestrictions {
-    fn name(&self) -> &'static str {
-        "VolumeRestrictions"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.claims.is_empty() {
             return PreFilter::Skip;
@@ -47,6 +43,20 @@ impl Plugin for VolumeRestrictions {
                 "node has pod using PersistentVolumeClaim with the same name and \
                  ReadWriteOncePod access mode",
             )
+        }))
+    }
+
+    fn explain_node(&self, pod: &PodInfo, snapshot: &Snapshot, _node: &NodeInfo) -> Vec<Finding> {
+        let names = exclusive(pod, snapshot);
+        let others = snapshot
+            .nodes()
+            .flat_map(|one| &one.pods)
+            .filter(|other| other.namespace == pod.namespace);
+        Vec::from_iter(others.filter_map(|other| {
+            let claim = other.claims.iter().find(|claim| names.contains(claim.name.as_str()))?;
+            let message =
+                format!("claim {} is ReadWriteOncePod, and {} uses it", claim.name, other.name);
+            Some(Finding::new(message).with(Fix::advice(format!("end the Pod {}", other.name))))
         }))
     }
 

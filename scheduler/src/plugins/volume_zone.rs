@@ -42,10 +42,6 @@ fn has_topology(node: &NodeInfo) -> bool {
 }
 
 impl Plugin for VolumeZone {
-    fn name(&self) -> &'static str {
-        "VolumeZone"
-    }
-
     fn pre_filter<'a>(&self, pod: &'a PodInfo, snapshot: &Snapshot<'a>) -> PreFilter<'a> {
         if pod.claims.is_empty() {
             return PreFilter::Skip;

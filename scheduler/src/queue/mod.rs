@@ -9,9 +9,15 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{config::Config, event::Event, framework::Plugin, plugins::PLUGINS, pod_info::PodInfo};
+use crate::{
+    event::Event,
+    framework::{Instance, Profile, SortKey, Stage},
+    metrics::{METRICS, QUEUES},
+    plugins,
+    pod_info::PodInfo,
+    profiles::Profiles,
+};
 use std::{
-    cmp::Reverse,
     collections::{BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
@@ -31,15 +37,32 @@ enum State {
     Active,
     /// To be scheduled after `until`; not earlier if the reason was an error.
     Backoff { until: Instant, after_error: bool },
-    /// Waits for an event that may help.
-    Unschedulable { since: Instant },
+    /// Waits for an event that may help, or until `retry`.
+    Unschedulable { since: Instant, retry: Option<Instant> },
     /// In its scheduling or binding cycle.
     InFlight,
+}
+
+impl State {
+    /// Index in [`QUEUES`].
+    fn index(self) -> Option<usize> {
+        match self {
+            Self::Active => Some(0),
+            Self::Backoff { .. } => Some(1),
+            Self::Unschedulable { .. } => Some(2),
+            Self::Gated => Some(3),
+            Self::InFlight => None,
+        }
+    }
 }
 
 struct QueuedPod {
     info: Arc<PodInfo>,
     state: State,
+    sort_key: SortKey,
+    attempts: u32,
+    /// Time at which the Pod was first free of gates.
+    arrival: Instant,
     backoff: Backoff,
     /// Back-off after the last attempt; zero before the first.
     delay: Duration,
@@ -52,25 +75,31 @@ struct QueuedPod {
     filed_under: PluginSet,
 }
 
-/// Set of plugins, by index in [`PLUGINS`]. An empty set means that any event may help.
+/// Set of plugins, by index in the registry. An empty set means that any event may help.
 type PluginSet = u32;
 
+const _: () = assert!(plugins::REGISTRY.len() <= PluginSet::BITS as usize);
+
 fn plugin_set(names: &[&str]) -> PluginSet {
-    let has = |(_, plugin): &(usize, &&dyn Plugin)| names.contains(&plugin.name());
-    PLUGINS.iter().enumerate().filter(has).fold(0, |set, (at, _)| set | 1 << at)
+    names.iter().filter_map(|name| plugins::index(name)).fold(0, |set, at| set | 1 << at)
 }
 
-fn members(set: PluginSet) -> impl Iterator<Item = &'static dyn Plugin> {
-    let all = PLUGINS.iter().enumerate();
-    all.filter(move |(at, _)| set & (1 << at) != 0).map(|(_, plugin)| *plugin)
+fn members(set: PluginSet, profile: &Profile) -> impl Iterator<Item = &Instance> {
+    let all = profile.plugins.iter().enumerate();
+    all.filter(move |(at, _)| set & (1 << at) != 0).map(|(_, plugin)| plugin)
 }
 
-/// Order of active Pods: by priority, then by time.
-type ActiveKey = (Reverse<i32>, Instant, u64);
+fn is_own(event: &Event, plugin: &Instance) -> bool {
+    matches!(event, Event::DataChanged(name) if *name == plugin.name)
+}
+
+/// Order of active Pods: by their key, then by time.
+type ActiveKey = (SortKey, Instant, u64);
 
 pub(crate) struct Queue {
     pods: HashMap<String, QueuedPod>,
     active: BTreeSet<(ActiveKey, String)>,
+    /// Ends of back-offs, and timed retries.
     backoff: BTreeSet<(Instant, String)>,
     /// Pods in back-off that may be scheduled early: by the second in which their back-off ends,
     /// then in the order of active Pods.
@@ -81,13 +110,12 @@ pub(crate) struct Queue {
     /// registered for costs nothing.
     unschedulable: HashMap<PluginSet, BTreeSet<String>>,
     sequence: u64,
-    backoff_settings: Backoff,
+    profiles: Arc<Profiles>,
+    sizes: [i64; 4],
 }
 
 impl Queue {
-    pub(crate) fn new(config: &Config) -> Self {
-        let first = Duration::from_secs(config.pod_initial_backoff_seconds);
-        let max = Duration::from_secs(config.pod_max_backoff_seconds);
+    pub(crate) fn new(profiles: Arc<Profiles>) -> Self {
         Self {
             pods: HashMap::new(),
             active: BTreeSet::new(),
@@ -96,29 +124,53 @@ impl Queue {
             begin: Instant::now(),
             unschedulable: HashMap::new(),
             sequence: 0,
-            backoff_settings: Backoff::new(first, max),
+            profiles,
+            sizes: [0; 4],
         }
     }
 
+    /// Replaces the profiles, under which every unschedulable Pod may fit.
+    pub(crate) fn configure(&mut self, profiles: Arc<Profiles>) {
+        self.profiles = profiles;
+        for uid in self.unschedulable.values().flatten().cloned().collect::<Vec<_>>() {
+            self.activate(&uid);
+        }
+    }
+
+    pub(crate) fn get(&self, uid: &str) -> Option<&Arc<PodInfo>> {
+        self.pods.get(uid).map(|queued| &queued.info)
+    }
+
     pub(crate) fn add_or_update(&mut self, info: Arc<PodInfo>, now: Instant) {
-        let gate = PLUGINS.iter().find(|plugin| plugin.is_gated(&info));
+        let profile = self.profiles.of(&info);
+        let is_gated = profile.at(Stage::PreEnqueue).any(|one| one.plugin.is_gated(&info));
+        let sort_key = profile
+            .at(Stage::QueueSort)
+            .next()
+            .map(|one| one.plugin.sort_key(&info))
+            .unwrap_or_default();
         let uid = info.uid.clone();
         let Some(queued) = self.pods.get(&uid) else {
             self.sequence += 1;
             let queued = QueuedPod {
                 info,
-                state: State::Gated,
-                backoff: self.backoff_settings.clone(),
+                state: State::InFlight,
+                sort_key,
+                attempts: 0,
+                arrival: now,
+                backoff: self.profiles.backoff.clone(),
                 delay: Duration::ZERO,
                 since: now,
                 sequence: self.sequence,
-                rejected_by: plugin_set(gate.map(|plugin| plugin.name()).as_slice()),
+                rejected_by: 0,
                 filed_under: 0,
             };
             self.pods.insert(uid.clone(), queued);
-            if gate.is_none() {
-                self.move_to(&uid, State::Active);
-            }
+            self.move_to(
+                &uid,
+                if is_gated { State::Gated } else { State::Active },
+                "UnscheduledPodAdd",
+            );
             return;
         };
         let state = queued.state;
@@ -126,23 +178,65 @@ impl Queue {
         // The order depends on the priority: remove the old version, then add the new one.
         self.leave(&uid);
         let queued = self.pods.get_mut(&uid).expect("it was found above");
-        queued.info = info;
+        (queued.info, queued.sort_key) = (info, sort_key);
+        if state == State::Gated {
+            queued.arrival = now;
+        }
+        let event = Event::SelfChanged { old: &old };
         self.enter(&uid, state);
         match state {
-            State::Gated if gate.is_none() => self.move_to(&uid, State::Active),
-            State::Unschedulable { .. }
-                if self.may_help(&uid, &Event::SelfChanged { old: &old }) =>
-            {
-                self.requeue(&uid, now);
+            State::Gated if !is_gated => self.move_to(&uid, State::Active, event.name()),
+            State::Unschedulable { .. } if self.may_help(&uid, &event) => {
+                self.requeue(&uid, now, event.name());
             }
             _ => {}
         }
     }
 
-    /// Removes a Pod that is bound, deleted or no longer this scheduler's.
+    /// Removes a Pod that is deleted or no longer this scheduler's.
     pub(crate) fn remove(&mut self, uid: &str) {
         self.leave(uid);
         self.pods.remove(uid);
+    }
+
+    /// Removes a Pod that is bound.
+    pub(crate) fn remove_bound(&mut self, uid: &str) {
+        self.leave(uid);
+        if let Some(queued) = self.pods.remove(uid).filter(|one| one.state == State::InFlight) {
+            METRICS.attempt("scheduled", &queued.info, queued.since);
+            METRICS.pod_bound(queued.attempts, queued.arrival);
+        }
+    }
+
+    /// Ends the wait of an unschedulable Pod.
+    pub(crate) fn activate(&mut self, uid: &str) {
+        let state = self.pods.get(uid).map(|queued| queued.state);
+        if let Some(State::Unschedulable { .. } | State::Backoff { after_error: false, .. }) = state
+        {
+            self.move_to(uid, State::Active, "ForceActivate");
+        }
+    }
+
+    /// Activates a Pod ahead of the others with its key.
+    pub(crate) fn promote(&mut self, uid: &str) {
+        self.activate(uid);
+        let Some(queued) = self.pods.get_mut(uid).filter(|one| one.state == State::Active) else {
+            return;
+        };
+        self.active.remove(&(active_key(queued), uid.to_owned()));
+        queued.since = self.begin;
+        self.active.insert((active_key(queued), uid.to_owned()));
+    }
+
+    /// Limits the wait of an unschedulable Pod.
+    pub(crate) fn retry_at(&mut self, uid: &str, time: Instant) {
+        if let Some(State::Unschedulable { since, retry }) =
+            self.pods.get(uid).map(|queued| queued.state)
+        {
+            let retry = Some(retry.map_or(time, |other| other.min(time)));
+            self.leave(uid);
+            self.enter(uid, State::Unschedulable { since, retry });
+        }
     }
 
     /// Takes the next Pod to schedule.
@@ -152,10 +246,11 @@ impl Queue {
             Some((_, uid)) => uid.clone(),
             None => self.early.first()?.2.clone(),
         };
-        self.move_to(&uid, State::InFlight);
+        self.move_to(&uid, State::InFlight, "");
         let queued = self.pods.get_mut(&uid).expect("its uid was in the order");
         queued.delay = queued.backoff.next_delay();
         queued.since = now;
+        queued.attempts += 1;
         Some(queued.info.clone())
     }
 
@@ -163,38 +258,47 @@ impl Queue {
     pub(crate) fn mark_unschedulable(&mut self, uid: &str, plugins: &[&'static str], now: Instant) {
         let Some(queued) = self.pods.get_mut(uid) else { return };
         queued.rejected_by = plugin_set(plugins);
-        self.move_to(uid, State::Unschedulable { since: now });
+        METRICS.attempt("unschedulable", &queued.info, queued.since);
+        self.move_to(
+            uid,
+            State::Unschedulable { since: now, retry: None },
+            "ScheduleAttemptFailure",
+        );
     }
 
     /// Schedules a Pod again after its back-off.
     pub(crate) fn add_after_error(&mut self, uid: &str, now: Instant) {
         let Some(queued) = self.pods.get(uid) else { return };
         let until = now + queued.delay;
-        self.move_to(uid, State::Backoff { until, after_error: true });
+        METRICS.attempt("error", &queued.info, queued.since);
+        self.move_to(uid, State::Backoff { until, after_error: true }, "ScheduleAttemptFailure");
     }
 
     /// Requeues the unschedulable Pods that an event may help.
     pub(crate) fn handle_event(&mut self, event: &Event, now: Instant) {
         let mut helped = Vec::new();
         for (plugins, uids) in &self.unschedulable {
-            if *plugins == 0 || members(*plugins).any(|plugin| plugin.is_registered_for(event)) {
+            let mut members = members(*plugins, &self.profiles.all[0]);
+            if *plugins == 0
+                || members.any(|one| is_own(event, one) || one.plugin.is_registered_for(event))
+            {
                 helped.extend(uids.iter().filter(|uid| self.may_help(uid, event)).cloned());
             }
         }
         for uid in helped {
-            self.requeue(&uid, now);
+            self.requeue(&uid, now, event.name());
         }
     }
 
     /// Requeues Pods that have been unschedulable for long. Called periodically.
     pub(crate) fn flush_unschedulable(&mut self, now: Instant) {
         let is_stale = |one: &QueuedPod| match one.state {
-            State::Unschedulable { since } => now >= since + MAX_UNSCHEDULABLE_TIME,
+            State::Unschedulable { since, .. } => now >= since + MAX_UNSCHEDULABLE_TIME,
             _ => false,
         };
         let stale = self.pods.iter().filter(|(_, one)| is_stale(one));
         for uid in stale.map(|(uid, _)| uid.clone()).collect::<Vec<_>>() {
-            self.requeue(&uid, now);
+            self.requeue(&uid, now, "UnschedulableTimeout");
         }
     }
 
@@ -203,16 +307,8 @@ impl Queue {
     }
 
     /// Numbers of active, backed-off, unschedulable and gated Pods.
-    #[cfg(test)]
-    fn sizes(&self) -> [usize; 4] {
-        let count =
-            |test: fn(&State) -> bool| self.pods.values().filter(|one| test(&one.state)).count();
-        [
-            self.active.len(),
-            self.backoff.len(),
-            count(|state| matches!(state, State::Unschedulable { .. })),
-            count(|state| matches!(state, State::Gated)),
-        ]
+    pub(crate) fn sizes(&self) -> [i64; 4] {
+        self.sizes
     }
 
     /// Whether an event may help a Pod, by the queueing hints of the plugins that rejected it.
@@ -222,16 +318,17 @@ impl Queue {
             // The scheduler's own status update is a change of the Pod, too, and must not help.
             return !matches!(event, Event::SelfChanged { .. });
         }
-        members(queued.rejected_by).any(|plugin| plugin.queueing_hint(event, &queued.info))
+        members(queued.rejected_by, self.profiles.of(&queued.info))
+            .any(|one| is_own(event, one) || one.plugin.queueing_hint(event, &queued.info))
     }
 
     /// Moves an unschedulable Pod to the active queue, or to back-off until that has passed.
-    fn requeue(&mut self, uid: &str, now: Instant) {
+    fn requeue(&mut self, uid: &str, now: Instant, event: &str) {
         let queued = &self.pods[uid];
         let until = queued.since + queued.delay;
         let state =
             if until <= now { State::Active } else { State::Backoff { until, after_error: false } };
-        self.move_to(uid, state);
+        self.move_to(uid, state, event);
     }
 
     fn end_backoffs(&mut self, now: Instant) {
@@ -239,11 +336,14 @@ impl Queue {
             if until > now {
                 return;
             }
-            self.move_to(&uid, State::Active);
+            self.move_to(&uid, State::Active, "BackoffComplete");
         }
     }
 
-    fn move_to(&mut self, uid: &str, state: State) {
+    fn move_to(&mut self, uid: &str, state: State, event: &str) {
+        if let Some(at) = state.index() {
+            METRICS.incoming.with_label_values(&[QUEUES[at], event]).inc();
+        }
         self.leave(uid);
         self.enter(uid, state);
     }
@@ -251,6 +351,9 @@ impl Queue {
     /// Removes a Pod from the order of its state.
     fn leave(&mut self, uid: &str) {
         let Some(queued) = self.pods.get(uid) else { return };
+        if let Some(at) = queued.state.index() {
+            self.sizes[at] -= 1;
+        }
         match queued.state {
             State::Active => {
                 self.active.remove(&(active_key(queued), uid.to_owned()));
@@ -262,7 +365,10 @@ impl Queue {
                     self.early.remove(&(second, active_key(queued), uid.to_owned()));
                 }
             }
-            State::Unschedulable { .. } => {
+            State::Unschedulable { retry, .. } => {
+                if let Some(time) = retry {
+                    self.backoff.remove(&(time, uid.to_owned()));
+                }
                 let plugins = queued.filed_under;
                 if let Some(uids) = self.unschedulable.get_mut(&plugins) {
                     uids.remove(uid);
@@ -279,6 +385,9 @@ impl Queue {
     fn enter(&mut self, uid: &str, state: State) {
         let Some(queued) = self.pods.get_mut(uid) else { return };
         queued.state = state;
+        if let Some(at) = state.index() {
+            self.sizes[at] += 1;
+        }
         match state {
             State::Active => {
                 self.active.insert((active_key(queued), uid.to_owned()));
@@ -290,7 +399,8 @@ impl Queue {
                     self.early.insert((second, active_key(queued), uid.to_owned()));
                 }
             }
-            State::Unschedulable { .. } => {
+            State::Unschedulable { retry, .. } => {
+                self.backoff.extend(retry.map(|time| (time, uid.to_owned())));
                 queued.filed_under = queued.rejected_by;
                 self.unschedulable.entry(queued.rejected_by).or_default().insert(uid.to_owned());
             }
@@ -300,5 +410,5 @@ impl Queue {
 }
 
 fn active_key(queued: &QueuedPod) -> ActiveKey {
-    (Reverse(queued.info.priority), queued.since, queued.sequence)
+    (queued.sort_key, queued.since, queued.sequence)
 }

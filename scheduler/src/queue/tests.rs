@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     node_info::NodeInfo,
-    testing::{config, holding, info, node, pod},
+    testing::{holding, info, node, pod, profiles},
 };
 use serde_json::json;
 
@@ -26,7 +26,7 @@ fn any_node() -> NodeInfo {
 #[test]
 fn pods_are_ordered_by_priority_then_by_age() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("low", 1), now);
     queue.add_or_update(waiting("late", 5), now + seconds(1));
     queue.add_or_update(waiting("early", 5), now);
@@ -36,7 +36,7 @@ fn pods_are_ordered_by_priority_then_by_age() {
 #[test]
 fn a_pod_is_gated_until_its_gates_are_removed() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     let gated = pod("p", json!({"schedulingGates": [{"name": "example.com/a"}]}));
     queue.add_or_update(Arc::new(info(gated)), now);
     assert!(queue.pop(now).is_none());
@@ -48,7 +48,7 @@ fn a_pod_is_gated_until_its_gates_are_removed() {
 #[test]
 fn an_unschedulable_pod_waits_for_an_event_that_may_help() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("p", 0), now);
     let popped = queue.pop(now).unwrap();
     queue.mark_unschedulable(&popped.uid, &["NodeResourcesFit"], now);
@@ -61,7 +61,7 @@ fn an_unschedulable_pod_waits_for_an_event_that_may_help() {
 #[test]
 fn a_pod_in_back_off_is_scheduled_early_if_no_other_is_active() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("p", 0), now);
     queue.pop(now);
     queue.mark_unschedulable("p", &[], now);
@@ -73,7 +73,7 @@ fn a_pod_in_back_off_is_scheduled_early_if_no_other_is_active() {
 #[test]
 fn the_back_off_after_errors_doubles_up_to_ten_seconds() {
     let mut now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("p", 0), now);
     for wait in [1, 2, 4, 8, 10, 10] {
         assert!(queue.pop(now).is_some());
@@ -87,7 +87,7 @@ fn the_back_off_after_errors_doubles_up_to_ten_seconds() {
 #[test]
 fn a_pod_that_is_unschedulable_for_long_is_tried_without_any_event() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("p", 0), now);
     queue.pop(now);
     queue.mark_unschedulable("p", &["NodeAffinity"], now);
@@ -100,7 +100,7 @@ fn a_pod_that_is_unschedulable_for_long_is_tried_without_any_event() {
 #[test]
 fn the_schedulers_own_status_update_does_not_requeue_a_pod() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     for by in [vec![], vec!["NodeResourcesFit", "NodeAffinity", "TaintToleration"]] {
         queue.add_or_update(waiting("p", 0), now);
         queue.pop(now);
@@ -114,7 +114,7 @@ fn the_schedulers_own_status_update_does_not_requeue_a_pod() {
 #[test]
 fn a_removed_pod_does_not_return() {
     let now = Instant::now();
-    let mut queue = Queue::new(&config());
+    let mut queue = Queue::new(profiles());
     queue.add_or_update(waiting("p", 0), now);
     queue.remove("p");
     assert!(queue.pop(now).is_none());

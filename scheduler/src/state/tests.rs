@@ -38,12 +38,12 @@ impl Script {
             budgets.iter().map(one).collect()
         };
         match self.state.schedule_one(fixed(&Fixed(None)), &read, self.now) {
-            None => "nothing".into(),
             Some(Outcome::Bind { info, node, .. }) => format!("{} to {node}", info.name),
             Some(Outcome::Unschedulable { info, message, victims, .. }) => {
                 let victims: Vec<_> = victims.iter().map(|one| one.name.as_str()).collect();
                 format!("{}: {message} {}", info.name, victims.join(",")).trim_end().to_owned()
             }
+            _ => "nothing".into(),
         }
     }
 }
@@ -101,7 +101,7 @@ fn a_late_event_about_an_assumed_pod_does_not_schedule_it_twice() {
     assert_eq!(script.step(), "nothing");
     script.add(asking("a", "1", on("n1", 0)));
     assert_eq!(script.step(), "nothing");
-    assert_eq!(script.state.cache.node("n1").unwrap().requested.milli_cpu, 1000);
+    assert_eq!(script.state.cluster.cache.node("n1").unwrap().requested.milli_cpu, 1000);
 }
 
 #[test]

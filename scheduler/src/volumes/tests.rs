@@ -117,9 +117,12 @@ fn step(state: &mut State, shelf: &Shelf) -> String {
     let workloads = Fixed(None);
     let listers = Listers { workloads: &workloads, volumes: shelf };
     match state.schedule_one(listers, &Vec::new, Instant::now()) {
-        None => "nothing".into(),
         Some(Outcome::Unschedulable { message, .. }) => message,
-        Some(Outcome::Bind { info, node, volumes }) => {
+        Some(Outcome::Bind { info, node, reserved }) => {
+            let binding = reserved.0.iter().find_map(|(_, one)| {
+                (&**one as &dyn std::any::Any).downcast_ref::<binding::Binding>()
+            });
+            let volumes = binding.map(|one| one.plan.clone()).unwrap_or_default();
             let bound = volumes
                 .bind
                 .iter()
@@ -128,6 +131,7 @@ fn step(state: &mut State, shelf: &Shelf) -> String {
             let volumes: Vec<_> = bound.chain(made).collect();
             format!("{} to {node} with {}", info.name, volumes.join(","))
         }
+        _ => "nothing".into(),
     }
 }
 

@@ -28,6 +28,13 @@ pub(crate) async fn create(
     ttl: Duration,
 ) -> Result<JoinString> {
     let shared_certificates = pki.map(SharedCertificates::read).transpose()?;
+    let settings = match crate::settings::stored::read(client).await {
+        // A user may be allowed only to create tokens.
+        Err(error) if error.downcast_ref().is_some_and(client::Error::is_forbidden) => {
+            Default::default()
+        }
+        settings => settings?,
+    };
     let role = if pki.is_some() { Role::Server } else { Role::Node };
     let mut record =
         bootstrap_token::record(bootstrap_token::generate(), ttl, &[NODE_GROUP.to_owned()]);
@@ -41,6 +48,7 @@ pub(crate) async fn create(
     };
     Ok(JoinString {
         servers: masters.urls.clone(),
+        endpoints: settings.endpoints().map(|endpoint| endpoint.url()).collect(),
         ca_hash: stdx::pki::public_key_hash(&masters.ca_pem)?,
         token: record.token.to_string(),
         role,

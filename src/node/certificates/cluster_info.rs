@@ -9,6 +9,7 @@ use stdx::pki::write_public;
 use url::Url;
 
 use super::{CLUSTER, KubeconfigContent, Settings, recovery};
+use crate::settings::names::ENDPOINTS_ANNOTATION;
 
 /// Path of the ConfigMap.
 const PATH: &str = "/api/v1/namespaces/kube-public/configmaps/cluster-info";
@@ -33,16 +34,32 @@ pub(super) fn failure_log() -> stdx::FailureLog {
 
 async fn try_refresh(settings: &Settings) -> Result<()> {
     let held = KubeconfigContent::read(&settings.kubeconfig)?;
+    // The masters may all have new addresses. Other requests go to them directly, so kubeconfigs lack these URLs.
+    let endpoints_file = settings.kubeconfig.with_file_name("api-endpoints");
+    let endpoints = stdx::file::read_text(&endpoints_file).unwrap_or_default();
+    let endpoint_urls = endpoints.split(',').filter_map(|url| url.parse().ok());
     // The ConfigMap is readable without credentials.
     let config = Config {
-        servers: held.servers.clone(),
+        servers: held.servers.iter().cloned().chain(endpoint_urls).collect(),
         tls: Tls::Pem { ca: held.ca_pem.clone(), identity: None },
         ..Config::default()
     };
     let map = Client::remote(config)?.request(Method::GET, PATH, None).await?;
+    let current = map["metadata"]["annotations"][ENDPOINTS_ANNOTATION].as_str().unwrap_or_default();
+    if current != endpoints {
+        write_public(&endpoints_file, current.as_bytes())?;
+    }
     let text = map["data"]["kubeconfig"].as_str().context("no kubeconfig in the ConfigMap")?;
     let published = kubeconfig::read(text, Path::new("/"))?;
-    let (servers, ca_pem) = (merge(&held.servers, published.servers), published.tls.ca_pem()?);
+    let (mut servers, ca_pem) = (merge(&held.servers, published.servers), published.tls.ca_pem()?);
+    // After a recovery or a move, the list may still name only lost masters, which could never correct it.
+    if held.servers.iter().any(|known| !servers.contains(known)) {
+        let tls = Tls::Pem { ca: held.ca_pem.clone(), identity: None };
+        let listed = Client::remote(Config { servers: servers.clone(), tls, ..Config::default() })?;
+        if listed.request(Method::GET, PATH, None).await.is_err() {
+            servers.clone_from(&held.servers);
+        }
+    }
     if (&servers, &ca_pem) == (&held.servers, &held.ca_pem) {
         return Ok(());
     }

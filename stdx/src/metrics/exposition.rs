@@ -91,13 +91,13 @@ impl Exposition {
         self.push(&[], metric);
     }
 
-    /// Adds all families of a registry.
+    /// Adds the selected families of a registry.
     ///
     /// Their whole bucket bounds are spelled `le="1.0"`, as in 0.1.0. The encoder writes `le="1"` and has no option,
     /// but to Prometheus 2 another spelling is another series.
-    pub(super) fn registry(&mut self, registry: &Registry) {
+    pub(super) fn registry(&mut self, registry: &Registry, is_selected: &dyn Fn(&str) -> bool) {
         self.end_family();
-        for family in registry.gather() {
+        for family in registry.gather().into_iter().filter(|family| is_selected(family.name())) {
             let mut text = encode(&family);
             let first = family.get_metric().first().into_iter();
             let bounds = first

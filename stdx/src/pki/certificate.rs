@@ -49,6 +49,11 @@ impl Certificate {
         parsed(pem, Self::of)
     }
 
+    /// Parses a certificate as a TLS peer presents it.
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        x509_parser::parse_x509_certificate(der).ok().map(|(_, one)| Self::of(&one))
+    }
+
     /// Parses all certificates of a PEM text.
     pub fn all_from_pem(pem: &[u8]) -> Result<Vec<Self>, Error> {
         let unreadable = || Error::Certificate(rcgen::Error::CouldNotParseCertificate);

@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result};
 use client::Client;
+use drill::target::{FaultKind, Target};
 use harness::{Cluster, Options, Writer, until};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -70,9 +71,7 @@ async fn kill(cluster: &Cluster, round: usize, times: &mut Times) -> Result<()> 
     for name in ELECTED {
         before.push(holder(&observer, name).await);
     }
-    let pid = cluster.pid(&leader).await?;
-    let moment = Instant::now();
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)?;
+    let (fault, moment) = cluster.inject(FaultKind::Kill, &leader).await?;
     let deployed = tokio::spawn(deploy(observer.clone(), format!("kill-{round}")));
     for (at, name) in ELECTED.iter().enumerate() {
         let old = before[at].clone();
@@ -89,7 +88,7 @@ async fn kill(cluster: &Cluster, round: usize, times: &mut Times) -> Result<()> 
     deployed.await??;
     times.bound.push(moment.elapsed());
     times.killed.push(outage(writer, moment).await?);
-    cluster.host("start", &leader).await?;
+    fault.heal().await?;
     serves(cluster, &leader).await
 }
 
@@ -97,10 +96,12 @@ async fn kill(cluster: &Cluster, round: usize, times: &mut Times) -> Result<()> 
 async fn cut(cluster: &Cluster, label: &str, client: Client) -> Result<Duration> {
     let leader = cluster.leader().await?;
     let writer = writing(&client, label).await?;
-    let moment = Instant::now();
-    cluster.host("cut", &leader).await?;
+    let (fault, moment) = cluster.inject(FaultKind::Cut, &leader).await?;
+    // The rules take effect a little after `moment`, and the writes in between must not end the measurement.
+    let in_effect = Instant::now();
+    until("writes continue", || async { writer.so_far().count_after(in_effect) >= ENOUGH }).await;
     let outage = outage(writer, moment).await;
-    cluster.host("heal", &leader).await?;
+    fault.heal().await?;
     serves(cluster, &leader).await?;
     tokio::time::sleep(RECOVERY_DELAY).await;
     outage

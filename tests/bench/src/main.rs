@@ -4,6 +4,7 @@
 
 #![allow(clippy::print_stdout, reason = "printing figures is its job")]
 
+mod address;
 mod api;
 mod busy;
 mod failover;
@@ -12,6 +13,7 @@ mod figures;
 mod images;
 mod network;
 mod node_loss;
+mod placement;
 mod pods;
 mod scale;
 mod scheduler;
@@ -23,9 +25,10 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 15] = [
+const BENCHES: [(&str, &str); 17] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
+    ("address", "kubectl and etcdctl at the virtual address after a power loss"),
     ("busy", "elections and pauses of writes while processors or the disk are busy"),
     (
         "node-loss",
@@ -37,6 +40,7 @@ const BENCHES: [(&str, &str); 15] = [
     ("api", "processor time and memory of the API server, compared with kube-apiserver and etcd"),
     ("lists", "lists of up to 150,000 Pods, compared with kube-apiserver and etcd"),
     ("scheduler", "Pods bound per second on 5,000 nodes, compared with kube-scheduler"),
+    ("placement", "gangs, deadlines, data locality and interference, compared with kube-scheduler"),
     (
         "scale",
         "three masters with 5,000 nodes and 150,000 Pods: heartbeats, a rollout, a lost zone",
@@ -72,10 +76,12 @@ async fn main() -> Result<()> {
         match name {
             "startup" => startup::run().await?,
             "failover" => failover::run().await?,
+            "address" => address::run().await?,
             "busy" => busy::run().await?,
             "api" => api::run().await?,
             "lists" => api::run_lists().await?,
             "scheduler" => scheduler::run().await?,
+            "placement" => placement::run().await?,
             "scale" => scale::run().await?,
             "pods" => pods::run().await?,
             "images" => images::run().await?,

@@ -151,7 +151,7 @@ pub(crate) async fn train() -> Result<()> {
     Ok(())
 }
 
-fn ours(dir: &Path) -> Result<Child> {
+pub(crate) fn ours(dir: &Path) -> Result<Child> {
     let mut command = Command::new(harness::binary());
     start(command.args(["scheduler", "--kubeconfig=kubeconfig"]), dir, "scheduler")
 }

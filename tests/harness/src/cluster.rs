@@ -2,6 +2,8 @@
 
 use anyhow::{Context, Result, bail};
 use client::Client;
+use drill::faults::dev::DevCluster;
+use drill::target::{Fault, FaultKind, MAX_DURATION};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -203,6 +205,20 @@ impl Cluster {
     /// Runs `trireme host ACTION NAME`: kill, stop, start, cut or heal.
     pub async fn host(&self, action: &str, name: &str) -> Result<()> {
         self.trireme(&["host", action, name]).await.map(|_| ())
+    }
+
+    /// This cluster as the target of a drill.
+    pub fn target(&self) -> DevCluster {
+        DevCluster::new(self.dir())
+    }
+
+    /// Starts a drill's fault, which lasts until the returned target is healed or dropped; also returns its start.
+    pub async fn inject(&self, kind: FaultKind, host: &str) -> Result<(DevCluster, Instant)> {
+        let target = self.target();
+        let fault =
+            Fault { kind, hosts: vec![host.to_owned()], role: None, duration: MAX_DURATION };
+        let began = crate::faults::inject(&target, &fault).await?;
+        Ok((target, began))
     }
 
     /// Output of `trireme status -o json`.

@@ -6,14 +6,11 @@
 mod cluster;
 mod exit_guard;
 pub mod faults;
-pub mod history;
 mod kubectl;
-pub mod linearizable;
 mod load;
 mod logs;
 mod memory;
 pub mod nemeses;
-pub mod registers;
 pub mod registry;
 pub mod site;
 mod slot;
@@ -21,6 +18,7 @@ pub mod store;
 pub mod workload;
 
 pub use cluster::{Cluster, Options, binary};
+pub use drill::{history, linearizable, registers};
 pub use kubectl::{Kubectl, Output};
 pub use load::{Writer, Writes};
 pub use memory::{MemoryLimit, anonymous, resident};

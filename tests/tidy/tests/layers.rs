@@ -21,7 +21,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("client", &["stdx", "api"]),
     ("server", &["stdx", "cel", "api", "client", "proto", "store"]),
     ("controllers", &["stdx", "api", "client"]),
-    ("scheduler", &["stdx", "api", "client"]),
+    ("scheduler", &["stdx", "api", "client", "dra"]),
     ("cri", &[]),
     ("csi", &["stdx"]),
     ("devices", &["stdx", "csi"]),
@@ -34,6 +34,9 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("policy", &["stdx", "api", "client", "nftables"]),
     ("announcer", &["stdx"]),
     ("cloud", &["stdx", "api", "client", "controllers", "announcer"]),
+    ("drill", &["stdx", "proto", "api", "client", "nftables"]),
+    ("backup", &["stdx", "proto", "store", "api", "client"]),
+    ("dra", &["api", "client"]),
     ("metrics", &["stdx", "api", "client"]),
     ("dns", &["stdx", "api", "client"]),
 ];

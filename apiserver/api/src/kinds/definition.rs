@@ -56,7 +56,6 @@ pub(crate) struct KindDef {
     pub(crate) row_conditions: fn(&Row<'_>) -> Option<Value>,
     /// Order of the rows of a list; `None` keeps that of the objects.
     pub(crate) row_order: Option<RowOrder>,
-    pub(crate) no_effect: Option<NoEffect>,
 }
 
 /// Metadata that the validation of a status covers.
@@ -88,22 +87,5 @@ impl KindDef {
         cells: row::cells_by_heading,
         row_order: None,
         row_conditions: |_| None,
-        no_effect: None,
     };
-}
-
-/// A kind that is stored although no component of the cluster acts on it.
-/// `docs/reference/limitations.md` lists them.
-pub(crate) struct NoEffect {
-    reason: &'static str,
-}
-
-impl NoEffect {
-    pub(crate) const fn object(reason: &'static str) -> NoEffect {
-        NoEffect { reason }
-    }
-
-    pub(crate) fn warning(&self, kind: &str) -> String {
-        format!("{kind} has no effect in this cluster: {}", self.reason)
-    }
 }

@@ -61,32 +61,14 @@ fn every_kind_fills_the_columns_of_its_table() {
 }
 
 #[test]
-fn kinds_and_fields_without_effect_are_warned_about_and_documented() {
-    let page = include_str!("../../../../docs/reference/limitations.md");
-    for definition in KINDS {
-        if definition.no_effect.is_none() {
-            continue;
-        }
-        let listed = &definition.kind;
-        assert!(
-            page.contains(&format!("`{listed}`")),
-            "docs/reference/limitations.md lacks {listed}"
-        );
-    }
-    let class = Gvk { group: "resource.k8s.io", version: "v1", kind: "DeviceClass" };
-    let (old, new) = (json!({"spec": {}}), json!({"spec": {"selectors": []}}));
-    for found in [warnings::object(class, &old, None), warnings::object(class, &new, Some(&old))] {
-        assert!(found[0].starts_with("DeviceClass has no effect in this cluster: "), "{found:?}");
-    }
-
+fn fields_with_an_effect_get_no_warning() {
     let service = Gvk { group: "", version: "v1", kind: "Service" };
     let ranges = json!({"spec": {"loadBalancerSourceRanges": ["10.0.0.0/8"]}});
     assert!(warnings::object(service, &ranges, None).is_empty());
 
     let pod = Gvk { group: "", version: "v1", kind: "Pod" };
     let claims = json!({"spec": {"resourceClaims": [{"name": "gpu"}]}});
-    let found = warnings::object(pod, &claims, None);
-    assert!(found[0].starts_with("spec.resourceClaims: has no effect"), "{found:?}");
+    assert!(warnings::object(pod, &claims, None).is_empty());
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(super) trait Fill: Send + Sync {
     fn advance(&self, resource_version: &str);
     /// Adds or updates an object, unless the cache has a newer state.
     fn put(&self, object: Object);
+    /// Ends the wait for the initial list.
+    fn mark_synced(&self);
     /// Removes a deleted object.
     fn remove(&self, object: Object);
     /// Replaces all objects by the complete list at a resource version.
@@ -295,6 +297,10 @@ impl<K: Kind> Fill for Cache<K> {
     fn revision(&self, object: &Object) -> Option<String> {
         let object = object.downcast_ref::<K>().filter(|object| revision_of(*object).is_some())?;
         object.metadata().resource_version.clone()
+    }
+
+    fn mark_synced(&self) {
+        self.synced.send_replace(true);
     }
 
     fn advance(&self, resource_version: &str) {

@@ -72,14 +72,15 @@ impl Reflector {
     }
 
     /// Never returns.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, is_optional: bool) {
         let span = tracing::error_span!("informer", resource = %self.resource.plural);
-        self.run_in_span().instrument(span).await;
+        self.run_in_span(is_optional).instrument(span).await;
     }
 
-    async fn run_in_span(mut self) {
+    async fn run_in_span(mut self, is_optional: bool) {
         let mut backoff = Backoff::new(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
         let mut has_failed = false;
+        let mut is_reported = false;
         loop {
             let begin = Instant::now();
             let before = self.state.clone();
@@ -96,6 +97,13 @@ impl Reflector {
                     tracing::info!("resource version compacted, listing again");
                     self.state = State::Empty;
                     continue;
+                }
+                Err(error) if is_optional && matches!(error.code(), 403 | 404) => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        tracing::info!(error = stdx::chain(&error), "optional kind not available");
+                    }
+                    // Known objects stay: an older master lacks kinds that the cluster has.
+                    self.cache.mark_synced();
                 }
                 Err(error) => {
                     let is_first = !std::mem::replace(&mut has_failed, true);

@@ -6,7 +6,9 @@ use api::node_certificates;
 use async_trait::async_trait;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use std::sync::LazyLock;
 use std::time::Duration;
+use stdx::metrics::{Histogram, histogram};
 use stdx::tls::ClientVerifier;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -23,6 +25,17 @@ const UID: &str = "1.3.6.1.4.1.57683.2";
 /// Reads of a missing Node: the service proxy starts while the agent registers it.
 const NODE_ATTEMPTS: usize = 20;
 const NODE_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+static EXPIRATION: LazyLock<Histogram> = LazyLock::new(|| {
+    let hours =
+        [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
+    let help = "Remaining lifetime of the certificates that authenticate requests.";
+    histogram(
+        "apiserver_client_certificate_expiration_seconds",
+        help,
+        &hours.map(|hours| hours * 3600.0),
+    )
+});
 
 /// Authenticator for certificates of the client CA. The TLS handshake accepts any certificate.
 pub(crate) struct ClientCertificates {
@@ -91,6 +104,9 @@ fn named_node(certificate: &CertificateDer<'static>) -> Option<String> {
 fn user(certificate: &CertificateDer<'static>) -> Result<Option<UserInfo>, String> {
     let parsed = X509Certificate::from_der(certificate);
     let (_, parsed) = parsed.map_err(|error| format!("x509: {error}"))?;
+    EXPIRATION.observe(
+        (parsed.validity().not_after.timestamp() - jiff::Timestamp::now().as_second()) as f64,
+    );
     let subject = parsed.subject();
     let name = subject.iter_common_name().last().and_then(|name| name.as_str().ok());
     let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };

@@ -12,8 +12,8 @@ use std::fmt::Write;
 
 use super::{Access, Attributes, forbidden};
 use crate::identity::{
-    ACCOUNT_PREFIX, ANONYMOUS, AUTHENTICATED, MASTERS, NODE_PREFIX, NODES, UNAUTHENTICATED,
-    UserInfo, account_groups,
+    ACCOUNT_PREFIX, ANONYMOUS, AUTHENTICATED, MASTERS, NODE_NAME, NODE_PREFIX, NODES,
+    UNAUTHENTICATED, UserInfo, account_groups,
 };
 use crate::request_info::RequestInfo;
 
@@ -23,9 +23,6 @@ const UID: &str = "impersonate-uid";
 const EXTRA: &str = "impersonate-extra-";
 /// API group of TokenReview and SelfSubjectReview.
 const AUTHENTICATION: &str = "authentication.k8s.io";
-
-/// Key in `extra` with the node of a ServiceAccount token.
-const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 
 /// Mode of constrained impersonation.
 #[derive(Clone, Copy)]

@@ -112,6 +112,9 @@ impl Nodes {
             (api::policy_views::GROUP, resource) => api::policy_views::source_group(resource)
                 .filter(|_| matches!(wanted.verb, "list" | "watch"))
                 .map(|_| Decision::Allow(String::new())),
+            ("drill.trireme.dev", "orders") => (wanted.name == node
+                && matches!(wanted.verb, "get" | "update"))
+            .then(|| Decision::Allow(String::new())),
             ("", "nodes") => own_node(node, wanted),
             ("", "pods") => self.pods(node, wanted).await,
             _ => None,

@@ -29,7 +29,6 @@ const ABSENT: &[&str] = &[
     "NamespaceExists",
     "NodeDeclaredFeatureValidator",
     "OwnerReferencesPermissionEnforcement",
-    "PodGroupProtection",
     "PodNodeSelector",
     "PodTolerationRestriction",
 ];

@@ -26,6 +26,7 @@ mod namespace_lifecycle;
 pub(crate) mod node_restriction;
 mod persistent_volume_claim_resize;
 mod plugin;
+mod pod_group_protection;
 mod pod_resize;
 mod pod_security;
 mod pod_topology_labels;
@@ -82,6 +83,7 @@ const PLUGINS: &[(&str, Factory)] = &[
     ("StorageObjectInUseProtection", |_| {
         Box::new(storage_object_in_use_protection::StorageObjectInUseProtection)
     }),
+    ("PodGroupProtection", |_| Box::new(pod_group_protection::PodGroupProtection)),
     ("PersistentVolumeClaimResize", |_| {
         Box::new(persistent_volume_claim_resize::PersistentVolumeClaimResize)
     }),

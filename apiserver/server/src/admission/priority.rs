@@ -1,4 +1,4 @@
-//! Sets a Pod's priority and preemption policy from its PriorityClass, and allows just one default class.
+//! Sets the priority of a Pod or PodGroup from its PriorityClass, and allows just one default class.
 
 use api::status::Status;
 use async_trait::async_trait;
@@ -28,11 +28,17 @@ struct Class {
 impl Plugin for Priority {
     fn handles(&self, review: &Review<'_>) -> bool {
         let resource = review.is("", "pods") || review.is(GROUP, "priorityclasses");
-        resource && review.operation != Operation::Delete
+        (resource && review.operation != Operation::Delete) || review.creates(GROUP, "podgroups")
     }
 
     async fn mutate(&self, review: &Review<'_>, object: Option<&mut Value>) -> Result<(), Status> {
-        let Some(pod) = object.filter(|_| review.is("", "pods")) else { return Ok(()) };
+        let pod = match object {
+            Some(pod) if review.is("", "pods") => pod,
+            Some(group) if review.is(GROUP, "podgroups") => {
+                return admit_group(review, group).await;
+            }
+            _ => return Ok(()),
+        };
         if let Some(old) = review.old {
             for path in ["/spec/priority", "/spec/preemptionPolicy"] {
                 if !fields::has(pod, path) {
@@ -86,7 +92,24 @@ impl Plugin for Priority {
     }
 }
 
-/// Class that a new Pod names, or the default class.
+async fn admit_group(review: &Review<'_>, group: &mut Value) -> Result<(), Status> {
+    let class = class(review, group).await?;
+    if let Some(given) = fields::integer(group, "/spec/priority").filter(|n| *n != class.value) {
+        let why = format!(
+            "priority set in the pod group ({given}) must match the priority computed ({}) based on \
+             the priority class set in the spec",
+            class.value
+        );
+        return Err(review.forbidden(Some(group), &why));
+    }
+    if !class.name.is_empty() {
+        fields::set(group, "/spec/priorityClassName", class.name);
+    }
+    fields::set(group, "/spec/priority", class.value);
+    Ok(())
+}
+
+/// Class that a new Pod or PodGroup names, or the default class.
 async fn class(review: &Review<'_>, pod: &Value) -> Result<Class, Status> {
     let name = fields::text(pod, "/spec/priorityClassName");
     if name.is_empty() {

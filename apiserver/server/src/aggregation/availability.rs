@@ -4,9 +4,10 @@ use api::fields;
 use api::status::Status;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use stdx::Shutdown;
+use stdx::metrics::{IntCounterVec, IntGaugeVec, counters, gauges};
 
 use super::proxy::fetch;
 use super::{GROUP, Registry, Service};
@@ -20,14 +21,29 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval while any service is not.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+static UNAVAILABLE: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    gauges("aggregator_unavailable_apiservice", "1 if the APIService is unavailable.", &["name"])
+});
+static OUTAGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "aggregator_unavailable_apiservice_total",
+        "Times that an APIService became unavailable.",
+        &["name", "reason"],
+    )
+});
+
 /// Result of a check: reason and message of the condition.
 type Check = Result<Value, (&'static str, String)>;
 
 /// Checks all services until shutdown.
 pub(crate) async fn run(registry: Arc<Registry>, shutdown: Shutdown) {
     let mut failures = stdx::FailureLog::new("availability check of aggregated API servers");
+    let mut services = registry.all();
     loop {
-        let services = registry.all();
+        let earlier = std::mem::replace(&mut services, registry.all());
+        for gone in earlier.iter().filter(|old| services.iter().all(|one| one.name != old.name)) {
+            let _ = UNAVAILABLE.remove_label_values(&[&gone.name]);
+        }
         let checks = services.iter().map(|service| settle(&registry, service));
         let Some(results) = shutdown.guard(join_all(checks)).await else { return };
         let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
@@ -63,6 +79,11 @@ async fn settle(registry: &Registry, service: &Service) -> Result<(), String> {
 }
 
 fn remember(registry: &Registry, service: &Service, checked: &Check) {
+    let unavailable = UNAVAILABLE.with_label_values(&[&service.name]);
+    if let (Err((reason, _)), 0) = (checked, unavailable.get()) {
+        OUTAGES.with_label_values(&[service.name.as_str(), reason]).inc();
+    }
+    unavailable.set(checked.is_err().into());
     let mut resources = registry.resources.lock();
     match checked {
         Ok(list) => resources.insert(service.name.clone(), list.clone()),

@@ -49,8 +49,10 @@ pub(super) fn check(method: &Method, info: &RequestInfo, kind: &Kind) -> Result<
 fn check_subresource(method: &Method, info: &RequestInfo, kind: &Kind) -> Result<(), Status> {
     let (resource, is_built_in) = (&kind.resource, kind.is_built_in());
     let is_proxied = info.subresource == Subresource::Proxy;
+    let is_gang = info.subresource == Subresource::Binding && info.rest == "gang";
     // Upstream's handler of custom resources ignores the rest of the path.
-    if info.verb == Verb::Watch || (!info.rest.is_empty() && is_built_in && !is_proxied) {
+    if info.verb == Verb::Watch || (!info.rest.is_empty() && is_built_in && !is_proxied && !is_gang)
+    {
         return Err(no_such_resource());
     }
     let subresource =

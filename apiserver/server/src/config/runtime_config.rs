@@ -32,7 +32,7 @@ impl RuntimeConfig {
             };
             if !is_complete(&key)? && is_on {
                 tracing::warn!(
-                    "--runtime-config={setting} enables no alpha or beta version: there are none"
+                    "--runtime-config={setting} enables no alpha or beta version but scheduling.k8s.io/v1beta1"
                 );
             }
             given.insert(key, is_on);
@@ -41,7 +41,8 @@ impl RuntimeConfig {
         for resource in registry().resources() {
             let version = format!("{}/{}", resource.group, resource.version);
             let own = format!("{version}/{}", resource.plural);
-            let keys = [own.as_str(), version.as_str(), "api/ga", "api/all"];
+            let stage = if resource.version.contains("beta") { "api/beta" } else { "api/ga" };
+            let keys = [own.as_str(), version.as_str(), stage, "api/all"];
             let is_on = keys.into_iter().find_map(|key| given.get(key)).is_none_or(|is_on| *is_on);
             let set = if is_on { &mut on } else { &mut off };
             set.extend([own, format!("{version}/"), format!("{}//", resource.group)]);

@@ -144,6 +144,21 @@ pub(super) async fn serve(request: &Request, parts: &[&str]) -> Option<Response<
     Some(text(200, if verbose { format!("{lines}{path} check passed\n") } else { "ok".to_owned() }))
 }
 
+/// Runs all checks for `/metrics/slis`.
+pub(super) async fn as_metrics(server: &ServerState) -> String {
+    let mut running = Vec::new();
+    for path in ["healthz", "livez", "readyz"] {
+        for check in checks(server, path) {
+            running
+                .push(async move { (name(check), path, examine(server, check.1).await.is_ok()) });
+        }
+    }
+    let results = futures::future::join_all(running).await;
+    let results: Vec<_> =
+        results.iter().map(|(name, path, passes)| (name.as_str(), *path, *passes)).collect();
+    client::metrics::health_checks(&results)
+}
+
 async fn examine(server: &ServerState, condition: Condition) -> Result<(), String> {
     let holds = match condition {
         Condition::Running => true,

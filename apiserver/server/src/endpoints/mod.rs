@@ -40,7 +40,11 @@ pub(crate) async fn serve(
     match parts[..] {
         [""] if path == "/" => request.root(),
         ["version"] => request.version(),
-        ["metrics"] | ["metrics", "slis"] => metrics(),
+        ["metrics"] => metrics(crate::metrics::encode()),
+        ["metrics", "slis"] => metrics(health::as_metrics(&request.server).await),
+        ["revisions"] => request
+            .only_get()
+            .unwrap_or_else(|| request.json(&request.server.revision_times.encode())),
         ["openapi", ..] => openapi::serve(&request, &path).unwrap_or_else(unknown_path),
         [".well-known", "openid-configuration"] => openid::configuration(&request),
         ["openid", "v1", "jwks"] => openid::jwks(&request),
@@ -160,9 +164,9 @@ fn go_arch() -> &'static str {
     }
 }
 
-fn metrics() -> Response<Body> {
+fn metrics(text: String) -> Response<Body> {
     let kind = format!("{}; escaping=underscores", stdx::metrics::MEDIA_TYPE);
-    respond::respond(200, &kind, full(stdx::metrics::encode()))
+    respond::respond(200, &kind, full(text))
 }
 
 /// 404 for a path outside the API.

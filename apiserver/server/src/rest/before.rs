@@ -265,6 +265,11 @@ pub(crate) async fn validate(
             Subresource::None | Subresource::Scale => {
                 let mut advice = api::warnings::object(ctx.gvk(), new, old);
                 advice.extend(call.kind.strategy.warnings(ctx, new, old));
+                // Operators copy annotations of custom resources to Pods.
+                if call.kind.custom.is_none() {
+                    let pod_spec = call.kind.strategy.rules().pod_spec;
+                    advice.extend(api::placement::warnings(ctx.gvk().kind, pod_spec, new));
+                }
                 advice
             }
             Subresource::Status => api::warnings::status(ctx.gvk(), new),

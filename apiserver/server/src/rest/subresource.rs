@@ -5,6 +5,7 @@
 
 mod binding;
 mod eviction;
+mod gang_binding;
 mod scale;
 
 mod token;
@@ -19,6 +20,9 @@ pub(crate) use self::binding::bindings;
 pub(crate) async fn serve(call: &Call) -> Result<Answer, Status> {
     match (&call.info.subresource, call.info.verb) {
         (Subresource::Scale, _) => scale::serve(call).await,
+        (Subresource::Binding, Verb::Create) if !call.info.rest.is_empty() => {
+            Box::pin(gang_binding::bind(call)).await
+        }
         (Subresource::Binding, Verb::Create) => binding::binding(call).await,
         (Subresource::Eviction, Verb::Create) => eviction::evict(call).await,
         (Subresource::Token, Verb::Create) => token::request(call).await,

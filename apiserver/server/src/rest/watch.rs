@@ -2,6 +2,9 @@
 //!
 //! There is no watch cache: the store's ring of events serves every watch, so that a watch resumes at any replica at
 //! the same revision. Watchers share encoded events ([`SharedEvents`]).
+//!
+//! The bindings of a gang share a revision, and a client that resumes there may have received only some of them. So
+//! the events of that revision are sent again, if the watch selects more than one.
 
 mod encode;
 
@@ -82,7 +85,9 @@ async fn open(
             first = Some(Box::new(pages));
         }
     }
-    let watch = match indexes.watch(folder, predicate.terms(), (start, end), since + 1).await {
+    let resumes = wanted > 0 && !initial && call.kind.strategy.rules().shares_revisions;
+    let from = if resumes { since } else { since + 1 };
+    let watch = match indexes.watch(folder, predicate.terms(), (start, end), from).await {
         Ok(watch) => watch,
         Err(storage::Error::Compacted) => {
             return Ok(Session::failed(call, options, predicate, expired(since)));
@@ -93,6 +98,7 @@ async fn open(
     session.initial = first;
     session.announce = initial && options.bookmarks;
     session.seen = since;
+    session.since = since;
     session.told = since;
     Ok(session)
 }
@@ -157,6 +163,8 @@ struct Session {
     /// The bookmark after the initial objects is still to be sent.
     announce: bool,
     bookmarks: bool,
+    /// Revision that the client had at the start.
+    since: i64,
     /// Revision up to which all events were processed.
     seen: i64,
     /// Last revision that was sent to the client.
@@ -192,6 +200,7 @@ impl Session {
             initial: None,
             announce: false,
             bookmarks: options.bookmarks,
+            since: 0,
             seen: 0,
             told: 0,
             pending: VecDeque::new(),
@@ -333,6 +342,14 @@ impl Session {
         }
     }
 
+    /// Removes the events of the start revision, unless the client may lack one.
+    fn drop_known(&self, events: &mut Vec<Event>) {
+        let known = events.partition_point(|event| event.revision <= self.since);
+        if events[..known].iter().filter_map(|event| self.classify(event)).nth(1).is_none() {
+            events.drain(..known);
+        }
+    }
+
     /// Waits for events, the next bookmark or the end of the watch.
     async fn wait(&mut self) -> Option<Bytes> {
         let Some(watch) = &mut self.watch else {
@@ -348,6 +365,7 @@ impl Session {
                         return None;
                     }
                     self.seen = self.seen.max(revision);
+                    self.drop_known(&mut events);
                     self.pending = events.into();
                     None
                 }

@@ -175,6 +175,9 @@ impl Storage for Embedded {
     }
 
     async fn txn(&self, txn: Txn) -> Result<Outcome, Error> {
+        if txn.puts.len() > 1 {
+            return Ok(outcome(Box::pin(self.handle.bulk_txn(request(txn))).await?));
+        }
         Ok(outcome(self.handle.txn(request(txn)).await?))
     }
 

@@ -116,7 +116,7 @@ impl Encrypted {
     }
 
     /// Decrypts the value of a key.
-    async fn open(&self, key: &Bytes, value: Bytes) -> Result<Bytes, Error> {
+    pub(super) async fn open(&self, key: &Bytes, value: Bytes) -> Result<Bytes, Error> {
         if is_plain(&self.rules.load(), &value) {
             return Ok(value);
         }

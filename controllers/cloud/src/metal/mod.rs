@@ -13,7 +13,7 @@ mod pool;
 mod settings;
 
 pub use pool::Pool;
-pub use settings::config_map;
+pub use settings::{config_map, read_pool};
 
 use crate::provider::{Definition, Error};
 

@@ -14,7 +14,7 @@ const UNUSABLE: [&str; 7] =
 pub struct Pool(Vec<(IpAddr, IpAddr)>);
 
 impl Pool {
-    pub(super) fn contains(&self, address: IpAddr) -> bool {
+    pub fn contains(&self, address: IpAddr) -> bool {
         self.0.iter().any(|&(first, last)| (first..=last).contains(&address))
     }
 

@@ -24,6 +24,12 @@ pub fn config_map(pool: &Pool) -> ConfigMap {
     map
 }
 
+/// The pool of a cluster, if it has a valid one.
+pub async fn read_pool(client: &client::Client) -> Result<Option<Pool>, client::Error> {
+    let map = client.find::<ConfigMap>(NAMESPACE, NAME).await?;
+    Ok(map.and_then(|map| Settings::parse(&map).ok()?.pool))
+}
+
 impl Settings {
     pub(super) fn parse(map: &ConfigMap) -> Result<Self, String> {
         let mut settings = Self::default();

@@ -68,7 +68,7 @@ fn watch(watch: &mut Watch<'_>) {
 }
 
 async fn run(ctx: Arc<Ctx>, shutdown: Shutdown) -> Result<(), Error> {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(Queue::default().named("horizontalpodautoscaler"));
     let cache = ctx.cache::<HorizontalPodAutoscaler>();
     let changed = queue.clone();
     cache.on_event_until(&shutdown, move |change| {

@@ -2,6 +2,7 @@
 
 use super::TRACKING_FINALIZER;
 use crate::{ctx::controller_of, pods};
+use api::placement::deadline::{DEADLINE, EXPECTED_DURATION};
 use k8s_openapi::api::{
     batch::v1::Job,
     core::v1::{Container, EnvVar, EnvVarSource, ObjectFieldSelector, Pod},
@@ -34,6 +35,23 @@ pub(crate) fn failures(pod: &Pod) -> i32 {
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
+/// Passes the Job's deadline and expected duration on, as the scheduler reads no Jobs. Those of the template win.
+fn inherit_timing(job: &Job, pod: &mut Pod) {
+    let (annotations, created) =
+        (job.metadata.annotations.as_ref(), job.metadata.creation_timestamp.as_ref());
+    // As a time: a replacement Pod must not get a later deadline.
+    let deadline = DEADLINE
+        .of(annotations)
+        .zip(created)
+        .map(|(deadline, created)| deadline.time(created.0).to_string());
+    let duration = annotations.and_then(|all| all.get(EXPECTED_DURATION.key)).cloned();
+    for (key, value) in [(DEADLINE.key, deadline), (EXPECTED_DURATION.key, duration)] {
+        if let Some(value) = value {
+            pod.metadata.annotations.get_or_insert_default().entry(key.into()).or_insert(value);
+        }
+    }
+}
+
 pub(crate) fn make(job: &Job, slot: Slot) -> Pod {
     let template = job.spec.as_ref().map(|spec| spec.template.clone()).unwrap_or_default();
     let name = job.metadata.name.as_deref().unwrap_or_default();
@@ -44,6 +62,7 @@ pub(crate) fn make(job: &Job, slot: Slot) -> Pod {
     };
     let mut pod = pods::from_template(&template, namespace, &prefix, controller_of(job));
     pod.metadata.finalizers.get_or_insert_default().push(TRACKING_FINALIZER.into());
+    inherit_timing(job, &mut pod);
     let Some(index) = slot.index else { return pod };
     pod.metadata.labels.get_or_insert_default().insert(INDEX.into(), index.to_string());
     let annotations = pod.metadata.annotations.get_or_insert_default();

@@ -5,6 +5,7 @@
 //! when the limits of a quota change, but not when admission has updated the usage: the cache may
 //! not contain the admitted object yet.
 
+mod devices;
 mod usage;
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
 use client::Resource;
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
+    api::resource::v1::{DeviceClass, ResourceClaim},
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -61,6 +63,12 @@ fn watch(watch: &mut Watch<'_>) {
         let same = old.map(|one| &one.spec) == new.map(|one| &one.spec);
         let namespace = new.or(old).and_then(|one| one.metadata.namespace.as_deref());
         if same { Vec::new() } else { of_namespace(ctx, namespace.unwrap_or_default()) }
+    });
+    watch.changes::<ResourceClaim>(|ctx, old, new| {
+        old.xor(new).map(|claim| of_namespace(ctx, &Key::of(claim).namespace)).unwrap_or_default()
+    });
+    watch.maps::<DeviceClass>(|ctx, _| {
+        ctx.cache::<ResourceQuota>().list().iter().map(|quota| Key::of(&**quota)).collect()
     });
     for resource in counted() {
         watch.additions_and_deletions(&resource, of_namespace);
@@ -152,6 +160,7 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
             .collect(),
     };
     let mut used = usage::used(spec, &content, ctx.now());
+    devices::add(&ctx, &key.namespace, spec, &mut used);
     let old = quota.status.clone().unwrap_or_default();
     let old_used = old.used.unwrap_or_default();
     // The last known usage stays until the objects are counted.

@@ -5,6 +5,7 @@ use super::signals::{self, Observation};
 use super::tracker::{Shortage, Tracker};
 use super::{local_storage, reclaim};
 use crate::ctx::Ctx;
+use crate::metrics::EVICTIONS;
 use crate::pod::ephemeral_storage::{self, EVICTION_GRACE};
 use crate::pod::handle::{PodHandle, TaskResult};
 use crate::pod::manager::PodManager;
@@ -15,9 +16,7 @@ use client::events::Type;
 use std::collections::{BTreeMap, HashSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::LazyLock;
 use std::time::Duration;
-use stdx::metrics::{self, IntCounterVec};
 use tokio::time::Instant;
 
 /// File in the data directory. Without it, running Pods were started by a version that never evicted
@@ -28,11 +27,6 @@ const MARKER_FILE: &str = "evicts-under-pressure";
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Timeout of the calls to the runtime without which eviction can go on.
 const RUNTIME_TIMEOUT: Duration = Duration::from_secs(2);
-
-static EVICTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let help = "[ALPHA] Number of Pods evicted under node pressure, by signal";
-    metrics::counters("kubelet_evictions", help, &["eviction_signal"])
-});
 
 /// Sets the conditions for the first status report and the first admissions.
 pub(crate) fn observe_once(ctx: &Ctx) {

@@ -11,6 +11,7 @@ use super::credentials::{self, PullCredential};
 use super::peers;
 use crate::config::ImageConfig;
 use crate::events::Events;
+use crate::metrics::measured;
 use crate::pod::handle::PodHandle;
 use crate::volume::watched_objects::WatchedObjects;
 use client::{Client, Informer};
@@ -153,7 +154,7 @@ impl ImagePuller {
                 None => Vec::new(),
             };
             let attempt = Pull { credential, keys, peers, ..pull.clone() };
-            let error = match self.runtime.pull(attempt).await {
+            let error = match measured("pull_image", self.runtime.pull(attempt)).await {
                 Ok(image) => return Ok(PulledImage { image, duration: start.elapsed() }),
                 Err(error) => error,
             };

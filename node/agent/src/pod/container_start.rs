@@ -11,6 +11,7 @@ use super::worker_state::FailureReason;
 use super::{security_context, service_env};
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
+use crate::metrics::measured;
 use client::events::Type;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod};
 use runtime::lease::Bound;
@@ -66,24 +67,29 @@ impl ContainerStart<'_> {
         let added =
             crate::device_plugins::add_to(&self.ctx.devices.manager, self.pod, &mut config).await;
         added.map_err(|error| invalid(error.text()))?;
+        Box::pin(super::resource_claims::add_to(self.ctx, self.pod, &mut config))
+            .await
+            .map_err(invalid)?;
         config.pid_target = self.pid_target().map_err(invalid)?;
         config
             .labels
             .insert(crate::labels::ROUND.into(), self.handle.runtime_pod().round.to_string());
         let runtime = &self.ctx.runtime;
-        let id = runtime.create_container(self.sandbox_id, config).await.map_err(|error| {
-            let reason = match &error {
-                runtime::Error::Oci { .. } => FailureReason::RunContainerError,
-                runtime::Error::Invalid(_) => FailureReason::CreateContainerConfigError,
-                _ => FailureReason::CreateContainerError,
-            };
-            StartError::new(reason, stdx::chain(&error))
-        })?;
+        let id = measured("create_container", runtime.create_container(self.sandbox_id, config))
+            .await
+            .map_err(|error| {
+                let reason = match &error {
+                    runtime::Error::Oci { .. } => FailureReason::RunContainerError,
+                    runtime::Error::Invalid(_) => FailureReason::CreateContainerConfigError,
+                    _ => FailureReason::CreateContainerError,
+                };
+                StartError::new(reason, stdx::chain(&error))
+            })?;
         self.event("Created", "Container created");
         let failed = |error: runtime::Error| {
             StartError::new(FailureReason::RunContainerError, stdx::chain(&error))
         };
-        if let Err(error) = runtime.start_container(&id).await {
+        if let Err(error) = measured("start_container", runtime.start_container(&id)).await {
             return Err(StartError { exited: self.exited_or_removed(&id).await, ..failed(error) });
         }
         self.event("Started", "Container started");
@@ -119,7 +125,7 @@ impl ContainerStart<'_> {
         {
             return Some(Box::new(container));
         }
-        if let Err(error) = runtime.remove_container(id).await {
+        if let Err(error) = measured("remove_container", runtime.remove_container(id)).await {
             let (container, error) = (&self.container.name, stdx::chain(&error));
             tracing::warn!(container, error, "container not removed");
         }

@@ -6,6 +6,7 @@ use super::plan::StopReason;
 use super::probe::check::Target;
 use super::spec::ContainerKind;
 use crate::ctx::Ctx;
+use crate::metrics::measured;
 use client::events::Type;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +58,9 @@ impl ContainerStop {
         let mut grace = if ran_hook { left.max(MIN_GRACE_AFTER_HOOK) } else { left };
         let (runtime, id) = (&self.ctx.runtime, &self.target.id);
         let mut failures = stdx::FailureLog::new(format!("stop of container {container}"));
-        while let Err(error) = runtime.stop_container(id, None, grace).await {
+        while let Err(error) =
+            measured("stop_container", runtime.stop_container(id, None, grace)).await
+        {
             failures.failed(stdx::chain(&error));
             tokio::time::sleep(RETRY_INTERVAL).await;
             if self.ctx.shutdown.is_triggered() {

@@ -29,6 +29,7 @@ mod probe;
 pub(crate) mod qos;
 pub(crate) mod requirements;
 mod resize;
+mod resource_claims;
 mod restart_all;
 pub(crate) mod runtime_pod;
 mod sandbox;

@@ -6,6 +6,7 @@ use super::spec::{self, PodId};
 use super::{dns, qos, user_namespace};
 use crate::ctx::Ctx;
 use crate::error::{Error, Result};
+use crate::metrics::measured;
 use api::fields;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::{NamespaceMode, Sandbox, SandboxConfig};
@@ -49,12 +50,15 @@ pub(super) async fn create(
              ({MAX_HOSTNAME_BYTES} characters is the max, {length} characters requested)"
         )));
     }
-    let sandbox =
-        super::networking::verify(ctx, ctx.runtime.run_pod_sandbox(config).await?).await?;
+    let sandbox = super::networking::verify(
+        ctx,
+        measured("run_podsandbox", ctx.runtime.run_pod_sandbox(config)).await?,
+    )
+    .await?;
     if network.ips.is_empty() {
         let ips = super::networking::existing_ips(ctx, id, pod, Some(&sandbox));
         if let Err(error) = write_dns_files(ctx, id, pod, &ips).await {
-            ctx.runtime.remove_pod_sandbox(&sandbox.id).await?;
+            measured("remove_podsandbox", ctx.runtime.remove_pod_sandbox(&sandbox.id)).await?;
             return Err(error);
         }
     }

@@ -23,6 +23,7 @@ const MAX_SANDBOX_RETRY_DELAY: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailureReason {
     FailedMount,
+    FailedPrepareDynamicResources,
     FailedCreatePodSandBox,
     InvalidImageName,
     ErrImageNeverPull,
@@ -42,6 +43,7 @@ impl FailureReason {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::FailedMount => "FailedMount",
+            Self::FailedPrepareDynamicResources => "FailedPrepareDynamicResources",
             Self::FailedCreatePodSandBox => "FailedCreatePodSandBox",
             Self::InvalidImageName => "InvalidImageName",
             Self::ErrImageNeverPull => "ErrImageNeverPull",
@@ -55,9 +57,14 @@ impl FailureReason {
         }
     }
 
-    /// Whether a ConfigMap or Secret may have been missing.
+    /// Whether a ConfigMap, Secret or driver may have been missing.
     fn may_lack_object(self) -> bool {
-        matches!(self, Self::CreateContainerConfigError | Self::FailedMount)
+        matches!(
+            self,
+            Self::CreateContainerConfigError
+                | Self::FailedMount
+                | Self::FailedPrepareDynamicResources
+        )
     }
 }
 

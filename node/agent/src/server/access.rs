@@ -5,12 +5,10 @@
 //! this Node that belongs to the path, such as `nodes/metrics`. Results of reviews are cached; errors
 //! are not. The API server and administrators need no review.
 
-use http::{HeaderMap, Method, Response, header};
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-use std::time::Duration;
+use client::reviews::{self, Reviewer, User};
+use http::{Method, Response};
+use serde_json::json;
 use stdx::serve::{Body, PeerInfo};
-use tokio::time::Instant;
 
 use super::request::{Request, plain};
 use crate::config::ServerAccess;
@@ -20,9 +18,6 @@ const ADMIN_GROUP: &str = "system:masters";
 const API_SERVER_USER: &str = "kube-apiserver-kubelet-client";
 const NODES_GROUP: &str = "system:nodes";
 const NODE_USER_PREFIX: &str = "system:node:";
-const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of cached results of each kind.
-const CACHE_CAPACITY: usize = 4096;
 
 /// Subresources of nodes by the first segment of the path. Access to one of them suffices.
 const SUBRESOURCES: &[(&str, &[&str])] = &[
@@ -66,22 +61,26 @@ pub(super) enum Peer {
     Other,
 }
 
-/// `username`, `uid`, `groups` and `extra`, as in a TokenReview.
-type User = Value;
-
 pub(crate) struct Access {
-    client: client::Client,
     node_name: String,
-    config: ServerAccess,
-    /// Users by token; `None` for tokens that are not valid.
-    users: Cache<Option<User>>,
-    decisions: Cache<bool>,
+    reviewer: Reviewer,
 }
 
 impl Access {
     pub(crate) fn new(client: client::Client, node_name: &str, config: ServerAccess) -> Self {
-        let node_name = node_name.to_owned();
-        Self { client, node_name, config, users: Cache::default(), decisions: Cache::default() }
+        let ServerAccess {
+            anonymous_auth,
+            token_cache_ttl,
+            authorized_cache_ttl,
+            unauthorized_cache_ttl,
+        } = config;
+        let config = reviews::Config {
+            anonymous_auth,
+            token_cache_ttl,
+            authorized_cache_ttl,
+            unauthorized_cache_ttl,
+        };
+        Self { node_name: node_name.to_owned(), reviewer: Reviewer::new(client, config) }
     }
 
     /// Returns the sender if it may send this request, else the response.
@@ -99,39 +98,14 @@ impl Access {
         }
         let user = match subject.user() {
             Some(user) => user,
-            None => self.user(&request.headers).await.ok_or_else(|| plain(401, "Unauthorized"))?,
+            None => self
+                .reviewer
+                .user(&request.headers)
+                .await
+                .ok_or_else(|| plain(401, "Unauthorized"))?,
         };
         self.authorize(&user, verb(&request.method), subresources(&request.path)).await?;
         Ok(Peer::Other)
-    }
-
-    /// User without a certificate; `None` if authentication fails.
-    async fn user(&self, headers: &HeaderMap) -> Option<User> {
-        if let Some(token) = bearer_token(headers) {
-            return match self.review_token(token).await {
-                Ok(user) => user,
-                Err(error) => {
-                    let error = stdx::chain(&error);
-                    tracing::warn!(error, "token not authenticated");
-                    None
-                }
-            };
-        }
-        self.config
-            .anonymous_auth
-            .then(|| json!({"username": "system:anonymous", "groups": ["system:unauthenticated"]}))
-    }
-
-    async fn review_token(&self, token: &str) -> Result<Option<User>, client::Error> {
-        if let Some(known) = self.users.get(token) {
-            return Ok(known);
-        }
-        let path = "/apis/authentication.k8s.io/v1/tokenreviews";
-        let spec = json!({"token": token});
-        let status = self.review(path, "authentication.k8s.io/v1", "TokenReview", spec).await?;
-        let user = (status["authenticated"] == true).then(|| status["user"].clone());
-        self.users.insert(token, user.clone(), self.config.token_cache_ttl);
-        Ok(user)
     }
 
     /// Returns the response to a request that is not allowed.
@@ -143,7 +117,9 @@ impl Access {
     ) -> Result<(), Response<Body>> {
         let name = user["username"].as_str().unwrap_or_default();
         for subresource in subresources {
-            match self.is_allowed(user, verb, subresource).await {
+            let access = json!({"resourceAttributes": {"verb": verb, "version": "v1", "resource": "nodes",
+                "subresource": subresource, "name": self.node_name}});
+            match self.reviewer.is_allowed(user, access).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
                 Err(error) => {
@@ -168,56 +144,6 @@ impl Access {
             ),
         ))
     }
-
-    async fn is_allowed(
-        &self,
-        user: &User,
-        verb: &str,
-        subresource: &str,
-    ) -> Result<bool, client::Error> {
-        let spec = json!({
-            "user": user["username"], "uid": user["uid"], "groups": user["groups"],
-            "extra": user["extra"],
-            "resourceAttributes": {"verb": verb, "version": "v1", "resource": "nodes",
-                "subresource": subresource, "name": self.node_name},
-        });
-        let key = spec.to_string();
-        if let Some(known) = self.decisions.get(&key) {
-            return Ok(known);
-        }
-        let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
-        let kind = "SubjectAccessReview";
-        let status = self.review(path, "authorization.k8s.io/v1", kind, spec).await?;
-        let is_allowed = status["allowed"] == true;
-        let ttl = match is_allowed {
-            true => self.config.authorized_cache_ttl,
-            false => self.config.unauthorized_cache_ttl,
-        };
-        self.decisions.insert(&key, is_allowed, ttl);
-        Ok(is_allowed)
-    }
-
-    /// Creates a review and returns its status.
-    async fn review(
-        &self,
-        path: &str,
-        version: &str,
-        kind: &str,
-        spec: Value,
-    ) -> Result<Value, client::Error> {
-        let body = json!({"apiVersion": version, "kind": kind, "spec": spec});
-        let review = self.client.request(Method::POST, path, Some(&body));
-        let review = tokio::time::timeout(REVIEW_TIMEOUT, review).await;
-        let mut review = review.map_err(|_| client::Error::Timeout(REVIEW_TIMEOUT))??;
-        Ok(review["status"].take())
-    }
-}
-
-/// Token of the header `Authorization: Bearer TOKEN`.
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let token = token.trim();
-    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
 }
 
 /// Subject of a client's certificate.
@@ -256,29 +182,7 @@ impl Subject {
 
     /// The user of the certificate; `None` without one.
     fn user(&self) -> Option<User> {
-        let name = self.names.first()?;
-        let groups = self.groups.iter().map(String::as_str).chain(["system:authenticated"]);
-        Some(json!({"username": name, "groups": groups.collect::<Vec<&str>>()}))
-    }
-}
-
-/// Results of reviews with their expiry times, by a hash of the key: tokens are not kept.
-struct Cache<V>(quick_cache::sync::Cache<[u8; 32], (Instant, V)>);
-
-impl<V: Clone> Default for Cache<V> {
-    fn default() -> Self {
-        Self(quick_cache::sync::Cache::new(CACHE_CAPACITY))
-    }
-}
-
-impl<V: Clone> Cache<V> {
-    fn get(&self, key: &str) -> Option<V> {
-        let (expires_at, value) = self.0.get(&<[u8; 32]>::from(Sha256::digest(key)))?;
-        (expires_at > Instant::now()).then_some(value)
-    }
-
-    fn insert(&self, key: &str, value: V, ttl: Duration) {
-        self.0.insert(Sha256::digest(key).into(), (Instant::now() + ttl, value));
+        Some(reviews::certified(self.names.first()?, &self.groups))
     }
 }
 
@@ -288,8 +192,11 @@ mod tests {
     use async_trait::async_trait;
     use bytes::Bytes;
     use client::Transport;
+    use http::header;
+    use serde_json::Value;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
 
     #[test]
     fn paths_belong_to_subresources_of_the_node() {
@@ -303,19 +210,6 @@ mod tests {
         assert_eq!(of("pods"), "pods proxy");
         assert_eq!(of("exec/ns/pod/container"), "proxy");
         assert_eq!(of("metricsx"), "proxy");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn results_expire_and_their_number_is_limited() {
-        let cache: Cache<bool> = Cache::default();
-        cache.insert("a", true, Duration::from_secs(1));
-        assert_eq!(cache.get("a"), Some(true));
-        tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(cache.get("a"), None);
-        for key in 0..=CACHE_CAPACITY {
-            cache.insert(&key.to_string(), false, Duration::from_secs(1));
-        }
-        assert!(cache.0.len() <= CACHE_CAPACITY);
     }
 
     /// Reviews the token `good` as user `bob`, and allows it to `get` `nodes/metrics`. Counts the reviews.

@@ -112,9 +112,20 @@ impl Server {
             ["healthz", ..] => plain(200, "ok"),
             ["metrics", ref which @ ..] => self.metrics(which).await,
             ["stats", "summary"] => self.summary(&request).await,
+            ["stats", "load"] => {
+                json(serde_json::json!(self.usage.load.measure().await).to_string())
+            }
             ["pods"] => match serde_json::to_string(&self.pods.list()) {
                 Ok(text) => json(text),
                 Err(error) => plain(500, &error.to_string()),
+            },
+            // `nodes/proxy` reaches this path, so the request carries no order.
+            ["fault-orders"] => match &self.config.fault_orders {
+                Some(orders) => {
+                    orders.notify_one();
+                    plain(200, "ok")
+                }
+                None => plain(404, "404 page not found"),
             },
             ["runningpods"] => self.running_pods().await,
             ["configz"] => json(configz::encode(&self.config).to_string()),
@@ -180,13 +191,14 @@ impl Server {
         let text = match which {
             [] => {
                 self.usage.disk.register();
-                stdx::metrics::encode() + &stats::kubelet::encode(&self.node.name, &pods)
+                crate::metrics::encode() + &stats::kubelet::encode(&self.node.name, &pods)
             }
             ["resource"] => stats::resource::encode(&pods, self.sample().await.as_deref()),
             ["cadvisor"] => {
                 self.usage.disk.register();
                 stats::cadvisor::encode(&self.node, &pods, self.sample().await.as_deref())
             }
+            ["slis"] => client::metrics::health_checks(&[("ping", "healthz", true)]),
             ["probes"] => self.usage.probes.encode(self.node.started_at),
             _ => return plain(404, "404 page not found"),
         };

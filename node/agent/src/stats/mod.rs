@@ -14,9 +14,11 @@
 //! | `/metrics/cadvisor` | [`cadvisor`] |
 //! | `/metrics/probes` | [`probes`] |
 //! | `/stats/summary` | [`summary`] |
+//! | `/stats/load` | [`load`] |
 
 pub(crate) mod cadvisor;
 pub(crate) mod kubelet;
+mod load;
 pub(crate) mod probes;
 pub(crate) mod resource;
 pub(crate) mod summary;
@@ -46,6 +48,7 @@ pub(crate) struct NodeUsage {
     runtime: Arc<dyn Runtime>,
     latest: tokio::sync::Mutex<Option<Arc<Sample>>>,
     pub(crate) disk: DiskReaders,
+    pub(crate) load: load::LoadMeter,
     pub(crate) probes: ProbeMetrics,
 }
 
@@ -89,6 +92,7 @@ impl NodeUsage {
             runtime,
             latest: tokio::sync::Mutex::default(),
             disk: DiskReaders::default(),
+            load: load::LoadMeter::default(),
             probes: ProbeMetrics::default(),
         }
     }

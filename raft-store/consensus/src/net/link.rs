@@ -69,6 +69,10 @@ pub(crate) fn check_headers(identity: &Identity, headers: &MetadataMap) -> Resul
     if let (Some(cluster), Some(own)) = (cluster, identity.cluster())
         && cluster != own
     {
+        if identity.predecessors.contains(&cluster) {
+            let removal = Status::permission_denied(crate::removed_members::REMOVED_MESSAGE);
+            return Err(crate::incarnation::left_behind(removal));
+        }
         return Err(Status::failed_precondition(format!(
             "cluster {own:x} got a request for cluster {cluster:x}"
         )));

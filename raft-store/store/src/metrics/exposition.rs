@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use stdx::metrics::{Exposition, Kind, process};
 
-use crate::{VERSION, member::Components};
+use crate::{Handle, VERSION, member::Components};
 
 #[allow(clippy::cast_precision_loss, reason = "samples are floating point")]
 fn number(value: u64) -> f64 {
@@ -40,7 +40,12 @@ pub(crate) fn text(inner: &Components) -> String {
     fsyncs(&inner.consensus.fsyncs(), &mut text);
     inner.machine.lessor.counts.collect(&mut text);
     inner.metrics.grpc.collect(&mut text);
-    text.finish()
+    text.finish() + inner.metrics.extra.get().map(|encode| encode()).unwrap_or_default().as_str()
+}
+
+/// Has a member's `/metrics` include further ones. Only the first call counts.
+pub fn set_extra_metrics(member: &Handle, encode: fn() -> String) {
+    member.inner.metrics.extra.get_or_init(|| encode);
 }
 
 fn known_peers(inner: &Components, text: &mut Exposition) {

@@ -21,6 +21,8 @@ pub(crate) use leases::Leases;
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) grpc: Grpc,
+    /// Encodes the metrics of a component that runs beside the member.
+    pub(crate) extra: std::sync::OnceLock<fn() -> String>,
     leader: Mutex<Option<u64>>,
     leader_changes: AtomicU64,
     /// Successful requests to `/health`.

@@ -28,6 +28,8 @@ pub(crate) struct Changes {
     pub(crate) bump: u64,
     /// Whether to mark everything up to the newest revision as compacted.
     pub(crate) mark_compacted: bool,
+    /// Lowest first revision of a recovered cluster. That gets no alarms: their members are gone.
+    pub(crate) recovered_at: Option<i64>,
 }
 
 /// Imports a snapshot into an empty state; blocks. `applied` is the log position of the new
@@ -62,6 +64,7 @@ pub(crate) fn import(
         let bump = i64::try_from(changes.bump).ok();
         let bumped = bump.and_then(|bump| revision.checked_add(bump));
         revision = bumped.ok_or_else(|| invalid("revision after the bump exceeds the maximum"))?;
+        revision = revision.max(changes.recovered_at.unwrap_or(0));
         // `--bump-revision` writes a marker without a key, as etcd does, so that revisions continue
         // from here.
         writer.batch.put_version(Rev { main: revision, sub: 0 }, false, Bytes::new());
@@ -76,7 +79,9 @@ pub(crate) fn import(
     })?;
     reader.visit(b"alarm", |key, _| {
         let alarm = AlarmMember::decode(key).map_err(io::Error::other)?;
-        crate::state::alarms::put(&mut writer.batch, &alarm);
+        if changes.recovered_at.is_none() {
+            crate::state::alarms::put(&mut writer.batch, &alarm);
+        }
         Ok(())
     })?;
     import_auth(reader, &mut writer.batch)?;

@@ -7,6 +7,7 @@ pub(crate) mod bbolt_writer;
 pub(crate) mod import;
 
 use std::{
+    collections::BTreeMap,
     io::{self, Write},
     path::Path,
 };
@@ -39,6 +40,27 @@ pub(crate) struct ClusterInfo {
 
 /// Writes the state to a file, buckets in the order of their names; blocks.
 pub(crate) fn write(state: &State, cluster: &ClusterInfo, path: &Path) -> io::Result<()> {
+    write_with_progress(state, cluster, path, &mut |_| Ok(()))
+}
+
+/// Leases in the order of their keys in the file.
+fn lease_records(state: &State) -> BTreeMap<[u8; 8], LeaseRecord> {
+    let record = |(id, lease): (i64, &crate::state::leases::Lease)| {
+        (
+            id.to_be_bytes(),
+            LeaseRecord { id, ttl: lease.ttl, remaining: lease.remaining.unwrap_or(0) },
+        )
+    };
+    state.leases.read().iter().map(record).collect()
+}
+
+/// Calls `progress` with the size of each version before it is written.
+pub(crate) fn write_with_progress(
+    state: &State,
+    cluster: &ClusterInfo,
+    path: &Path,
+    progress: &mut dyn FnMut(usize) -> io::Result<()>,
+) -> io::Result<()> {
     let mut database = Database::create(path)?;
     let alarms = state.alarms.read().list(proto::etcdserverpb::AlarmType::None);
     let mut bucket = database.bucket("alarm")?;
@@ -50,21 +72,18 @@ pub(crate) fn write(state: &State, cluster: &ClusterInfo, path: &Path) -> io::Re
     let mut bucket = database.bucket("cluster")?;
     bucket.put(b"clusterVersion", STORAGE_VERSION.as_bytes())?;
     bucket.finish()?;
+    // Also before the keys: those of a lease that ends meanwhile would never expire after a restore.
+    let mut leases = lease_records(state);
     let mut bucket = database.bucket("key")?;
-    state.disk.visit(0, |_, _, key, value| bucket.put(key, value).map(|()| true))?;
+    state.disk.visit(0, |_, _, key, value| {
+        progress(key.len() + value.len())?;
+        bucket.put(key, value).map(|()| true)
+    })?;
     bucket.finish()?;
-    let leases: Vec<LeaseRecord> = {
-        let leases = state.leases.read();
-        let record = |(id, lease): (i64, &crate::state::leases::Lease)| LeaseRecord {
-            id,
-            ttl: lease.ttl,
-            remaining: lease.remaining.unwrap_or(0),
-        };
-        leases.iter().map(record).collect()
-    };
+    leases.extend(lease_records(state));
     let mut bucket = database.bucket("lease")?;
-    for lease in leases {
-        bucket.put(&lease.id.to_be_bytes(), &lease.encode_to_vec())?;
+    for (key, lease) in leases {
+        bucket.put(&key, &lease.encode_to_vec())?;
     }
     bucket.finish()?;
     let mut members: Vec<_> =

@@ -7,9 +7,11 @@ pub mod network;
 pub mod process;
 
 use anyhow::{Context, Result, bail};
+use drill::target::{Fault, Target, TargetError};
 use requirements::Requirement;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Instant;
 use tokio::process::Command;
 
 /// Prefix of all resource names; a process ID follows.
@@ -18,6 +20,18 @@ pub const PREFIX: &str = "trireme-faults-";
 /// Requirement of disks and block volumes.
 pub const LOOP_DEVICES: Requirement =
     Requirement::Condition("loop devices", || Path::new("/dev/loop-control").exists());
+
+/// Injects a fault as soon as the target admits it: on a busy machine, a slow master counts as unhealthy.
+pub async fn inject(target: &dyn Target, fault: &Fault) -> Result<Instant> {
+    let started = Instant::now();
+    loop {
+        match target.inject(fault).await {
+            Err(TargetError::Refused(_)) if started.elapsed() < crate::WAIT_TIMEOUT => {}
+            outcome => return Ok(outcome?),
+        }
+        tokio::time::sleep(crate::POLL_INTERVAL).await;
+    }
+}
 
 /// Command without stdin.
 pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {

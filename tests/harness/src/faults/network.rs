@@ -2,8 +2,14 @@
 //! dropped in one direction or both; the test itself always reaches all of them.
 
 use anyhow::Result;
+use drill::faults::Cut;
+use drill::target::MAX_DURATION;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use super::{PREFIX, is_alive, run, wait_gone};
+
+const PEER_PORT: u16 = 2380;
 
 /// Network namespaces and their bridge; dropping it removes them.
 #[derive(Debug)]
@@ -38,8 +44,7 @@ impl Network {
         run("ip", &["link", "set", &cable, "master", bridge, "up"]).await?;
         run("ip", &["-n", &host, "address", "add", &address, "dev", "eth0"]).await?;
         run("ip", &["-n", &host, "link", "set", "eth0", "up"]).await?;
-        run("ip", &["-n", &host, "link", "set", "lo", "up"]).await?;
-        self.heal(at).await
+        run("ip", &["-n", &host, "link", "set", "lo", "up"]).await
     }
 
     fn bridge(&self) -> String {
@@ -62,33 +67,27 @@ impl Network {
 
     /// Command prefix that runs a program on a host.
     pub(crate) fn launcher(&self, at: usize) -> Vec<String> {
-        vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", self.host(at))]
+        vec!["nsenter".to_owned(), format!("--net={}", self.netns(at).display())]
     }
 
-    /// Drops packets that arrive at one host from another.
-    pub async fn drop_packets(&self, at: usize, towards: usize) -> Result<()> {
-        let rule = ["rule", "inet", "fault", "heard", "ip", "saddr", &self.ip(towards), "drop"];
-        self.nft(at, &[&["add"], &rule[..]].concat()).await
+    fn netns(&self, at: usize) -> PathBuf {
+        Path::new("/run/netns").join(self.host(at))
     }
 
-    /// Drops all packets between two hosts.
-    pub async fn cut(&self, one: usize, other: usize) -> Result<()> {
-        self.drop_packets(one, other).await?;
-        self.drop_packets(other, one).await
+    /// Drops the packets between a member and some others; if one-way, only those that arrive at it.
+    pub async fn cut(&self, at: usize, from: &[usize], is_one_way: bool) -> Result<()> {
+        let mut cut = Cut { is_one_way, ..Cut::default() };
+        for host in 0..self.hosts {
+            let ip = self.ip(host).parse()?;
+            cut.servers.insert(SocketAddr::new(ip, PEER_PORT));
+            cut.hosts.extend((!from.contains(&host)).then_some(ip));
+        }
+        Ok(network::netns::enter(&self.netns(at), move || cut.start(MAX_DURATION)).await??)
     }
 
-    /// Removes all drop rules of a host.
+    /// Ends the cut of a host.
     pub async fn heal(&self, at: usize) -> Result<()> {
-        self.nft(at, &["add", "table", "inet", "fault"]).await?;
-        self.nft(at, &["delete", "table", "inet", "fault"]).await?;
-        self.nft(at, &["add", "table", "inet", "fault"]).await?;
-        let chain = "add chain inet fault heard { type filter hook input priority 0; }";
-        self.nft(at, &[chain]).await
-    }
-
-    async fn nft(&self, at: usize, rest: &[&str]) -> Result<()> {
-        let host = self.host(at);
-        run("ip", &[&["netns", "exec", &host, "nft"], rest].concat()).await
+        Ok(network::netns::enter(&self.netns(at), Cut::end).await??)
     }
 }
 

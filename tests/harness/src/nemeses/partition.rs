@@ -10,7 +10,7 @@ use crate::workload::Tolerance;
 pub(super) const NEMESIS: Nemesis = Nemesis {
     name: "partition",
     description: "two-way, one-way and partial partitions between members",
-    needs: &[Root, Program("ip"), Program("nft"), Program("nsenter")],
+    needs: &[Root, Program("ip"), Program("nsenter")],
     isolation: Isolation { hosts: true, disks: false, process_faults: false },
     tolerance: Tolerance { lease_percent: 100 },
     turn: |stage| Box::pin(turn(stage)),
@@ -25,25 +25,21 @@ async fn turn(stage: &mut Stage<'_>) -> Result<()> {
     let network = stage.members.network();
     let kind = match stage.turn % 4 {
         0 => {
-            for other in others {
-                network.cut(target, other).await?;
-            }
+            network.cut(target, &others, false).await?;
             "isolated"
         }
         1 => {
-            for other in others {
-                network.drop_packets(target, other).await?;
-            }
+            network.cut(target, &others, true).await?;
             "no incoming"
         }
         2 => {
             for other in others {
-                network.drop_packets(other, target).await?;
+                network.cut(other, &[target], true).await?;
             }
             "no outgoing"
         }
         _ => {
-            network.cut(target, others[0]).await?;
+            network.cut(target, &others[..1], false).await?;
             "partial"
         }
     };

@@ -76,13 +76,27 @@ impl Site {
     }
 
     /// Destroys a machine with its disk, and starts an empty one with its name and address.
-    pub async fn wipe(&self, mut machine: Machine) -> Result<Machine> {
+    pub async fn wipe(&self, machine: Machine) -> Result<Machine> {
+        let erase = format!("rm -rf --one-file-system '{}'", machine.dir.display());
+        self.start_again(machine, &erase).await
+    }
+
+    /// Cuts a machine's power and boots it from its disk, with an empty `/run` and a new network stack. No service starts.
+    pub async fn power_cycle(&self, machine: Machine) -> Result<Machine> {
+        // Its /etc is in memory.
+        machine.run("cp -a /etc/trireme /tmp/etc-trireme").await?;
+        let machine = self.start_again(machine, "true").await?;
+        machine.run("mv /tmp/etc-trireme /etc/trireme").await?;
+        Ok(machine)
+    }
+
+    /// Kills a machine, runs a command on this host, and starts the machine again.
+    async fn start_again(&self, mut machine: Machine, meanwhile: &str) -> Result<Machine> {
         machine.kill()?;
         machine.unshare.wait().await?;
-        let (Machine { name, ip, dir, netns, .. }, router) = (&machine, self.netns("router"));
-        let dir = dir.display();
+        let (Machine { name, ip, netns, .. }, router) = (&machine, self.netns("router"));
         host(&format!(
-            "ip -n {router} link del {name}; ip netns del {netns}; rm -rf --one-file-system '{dir}'; \
+            "ip -n {router} link del {name}; ip netns del {netns}; {meanwhile}; \
              find /sys/fs/cgroup -depth -type d -path '*/{netns}/*' -exec rmdir {{}} + || true"
         ))
         .await?;

@@ -4,8 +4,8 @@
 mod requests;
 
 use anyhow::{Context, Result, bail};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use drill::faults::Process;
+use nix::sys::signal::Signal;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -259,7 +259,10 @@ impl Members {
     }
 
     fn signal(&self, at: usize, signal: Signal) -> Result<()> {
-        kill(Pid::from_raw(self.pid(at)?), signal).context("signalling a member")
+        Process::find(self.pid(at)?)
+            .context("it has exited")?
+            .signal(signal)
+            .context("signalling a member")
     }
 
     /// Process ID of a running member.

@@ -28,7 +28,16 @@ const MANIFESTS: &[(&str, &str)] = &[
         "wait crd/backups.example.com --for=condition=Established --timeout=2m",
     ),
     ("custom-resource/backup.yaml", "get backup nightly"),
+    ("devices.yaml", "get pod trainer"),
+    (
+        "scheduling/gang.yaml",
+        "wait podgroup/training --for=condition=PodGroupInitiallyScheduled --timeout=2m",
+    ),
+    ("scheduling/deadline.yaml", "get job report"),
     ("docker-build/job.yaml", "get job hello"),
+    ("scheduling/configuration.yaml", "get configmap trireme-scheduler --namespace=kube-system"),
+    ("scheduling/locality.yaml", "wait pod/reader --for=condition=Ready --timeout=2m"),
+    ("scheduling/too-large.yaml", "get pod too-large"),
 ];
 const DOCKERFILE: &str = "docker-build/Dockerfile";
 /// Programs, each with its output in the environment of `trireme env`.
@@ -49,7 +58,10 @@ async fn kubectl(ns: &Namespace, line: &str) -> Result<String> {
 async fn apply(ns: &Namespace, prefix: &str) -> Result<()> {
     for (manifest, check) in MANIFESTS.iter().filter(|(name, _)| name.starts_with(prefix)) {
         let mut applying = ns.kubectl.clone();
-        if std::fs::read_to_string(path(manifest))?.contains("\nkind: Namespace\n") {
+        if std::fs::read_to_string(path(manifest))?
+            .lines()
+            .any(|line| matches!(line, "kind: Namespace" | "  namespace: kube-system"))
+        {
             applying.namespace = None;
         }
         let applied = applying.run(&["apply", "-f", &path(manifest)]).await?;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use client::watch::{Event, Start};
 use client::{Client, ListOptions, Selection};
+use drill::target::{FaultKind, Target};
 use harness::{Cluster, Options, Writer};
 use k8s_openapi::api::core::v1::ConfigMap;
 use parking_lot::Mutex;
@@ -100,10 +101,10 @@ async fn writes_continue_after_the_leader_is_killed() -> Result<()> {
     require!(DEV);
     let (mut cluster, writer, watcher) = under_load("kill").await?;
     let leader = cluster.leader().await?;
+    let (fault, _) = cluster.inject(FaultKind::Kill, &leader).await?;
     let moment = Instant::now();
-    cluster.host("kill", &leader).await?;
     until_writes_continue(&writer, moment).await;
-    cluster.host("start", &leader).await?;
+    fault.heal().await?;
     let member = cluster.client_of(&leader)?;
     let (name, _) = writer.so_far().acknowledged.last().cloned().context("a write")?;
     until("the restarted member has caught up", || async {
@@ -136,10 +137,10 @@ async fn partitioned_leader_catches_up_after_the_partition() -> Result<()> {
     require!(Root);
     let (mut cluster, writer, watcher) = under_load("cut").await?;
     let leader = cluster.leader().await?;
+    let (fault, _) = cluster.inject(FaultKind::Cut, &leader).await?;
     let moment = Instant::now();
-    cluster.host("cut", &leader).await?;
     until_writes_continue(&writer, moment).await;
-    cluster.host("heal", &leader).await?;
+    fault.heal().await?;
     let member = cluster.client_of(&leader)?;
     let (name, _) = writer.so_far().acknowledged.last().cloned().context("a write")?;
     until("the partitioned member has caught up", || async {

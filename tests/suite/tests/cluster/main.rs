@@ -4,18 +4,24 @@
 //! hosts or changes what other tests see, it starts a [`harness::Cluster::isolated`]; any other server needs a
 //! [`harness::Slot`]. Long scenarios, and tests that download something, are in modules named `slow`.
 
+mod api_address;
 mod autoscaling;
+mod backups;
 mod certificates;
 mod cloud;
+mod component_ports;
 mod controllers;
 mod costly_requests;
 #[cfg(feature = "csi-driver")]
 mod csi;
 mod dev;
 mod dns;
+mod drills;
 mod examples;
 mod extending;
 mod failover;
+mod faults;
+mod gangs;
 mod image_pull;
 mod images;
 mod installation;
@@ -30,7 +36,9 @@ mod persistent_volumes;
 mod pods;
 mod recorded_requests;
 mod released;
+mod resource_claims;
 mod runtimes;
+mod scheduler;
 mod services;
 mod simulated;
 mod single_instance;

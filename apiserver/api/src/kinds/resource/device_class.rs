@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::{
     fields::get,
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
-    shared::{devices, no_effect},
+    shared::devices,
     status::{Errors, Path},
 };
 
@@ -18,7 +18,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     update_checks_name: false,
     validate_create,
     validate_update,
-    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     name_rule: |name, prefix| if prefix { Vec::new() } else { meta::long_name(name) },
     ..KindDef::DEFAULT
 };

@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, list, object_mut, set_if_null},
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta::{self, now_rfc3339},
-    shared::{conditions, devices, no_effect},
+    shared::{conditions, devices},
     status::{Errors, Path},
     table::row::Row,
 };
@@ -21,7 +21,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
-    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
 };
 

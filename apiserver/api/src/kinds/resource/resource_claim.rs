@@ -6,9 +6,9 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, has, list, list_mut, object_mut, text},
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta,
-    shared::{addresses, conditions, device_claim_spec, devices, no_effect, node_selector},
+    shared::{addresses, conditions, device_claim_spec, devices, node_selector},
     status::{Errors, Path, ordered_as, quoted},
     table::row::Row,
 };
@@ -21,7 +21,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_create,
     validate_update,
     cells,
-    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
 };
 

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::{
     fields::{get, object_mut},
-    kinds::definition::{KindDef, NoEffect},
-    shared::{device_claim_spec, metadata, no_effect},
+    kinds::definition::KindDef,
+    shared::{device_claim_spec, metadata},
     status::{Errors, Path},
 };
 
@@ -18,7 +18,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     defaults,
     validate_create,
     validate_update,
-    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
 };
 

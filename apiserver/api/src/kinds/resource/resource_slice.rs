@@ -9,9 +9,9 @@ use serde_json::Value;
 use crate::{
     fields::{entries, flag, get, has, integer, list, list_mut, object_mut, set_if_null, text},
     go_text,
-    kinds::definition::{KindDef, NoEffect},
+    kinds::definition::KindDef,
     meta::{self, now_rfc3339},
-    shared::{devices, no_effect, node_selector},
+    shared::{devices, node_selector},
     status::{Errors, Path},
     table::row::Row,
 };
@@ -25,7 +25,6 @@ pub(crate) const DEFINITION: KindDef = KindDef {
     validate_update,
     warnings,
     cells,
-    no_effect: Some(NoEffect::object(no_effect::DEVICES)),
     ..KindDef::DEFAULT
 };
 

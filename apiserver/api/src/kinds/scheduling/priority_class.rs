@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::{
     fields::{get, integer, set_if_null, text},
     kinds::definition::KindDef,
+    shared::pod_group_spec::MAX_USER_PRIORITY,
     status::{Errors, Path},
     table::row::Row,
 };
@@ -27,9 +28,6 @@ const SYSTEM_PREFIX: &str = "system-";
 /// System priority classes with their values.
 const SYSTEM_CLASSES: [(&str, i64); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
-
-/// Highest value of a priority class that users can create.
-const MAX_USER_PRIORITY: i64 = 1_000_000_000;
 
 fn validate_create(object: &Value, errors: &mut Errors) {
     let name = text(get(object, "metadata"), "name");

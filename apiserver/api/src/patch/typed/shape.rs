@@ -103,7 +103,10 @@ fn known<'a>(ty: Ty<'a>, value: &Value) -> Form<'a> {
         Node::Struct(s) => Form::Map(MapForm {
             atomic: s.atomic,
             fields: Some(ty),
-            elem: (s.unknown == Unknown::Preserve).then_some(Shape::Deduced),
+            // To upstream, the schema of a Go struct without fields is that of any map.
+            elem: (s.unknown == Unknown::Preserve
+                || (s.unknown == Unknown::Reject && s.fields.is_empty()))
+            .then_some(Shape::Deduced),
         }),
         Node::List(list) => {
             let items = match list.list_type {

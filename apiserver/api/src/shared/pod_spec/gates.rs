@@ -1,11 +1,11 @@
-//! Readiness gates and scheduling gates.
+//! Readiness gates, scheduling gates and the scheduling group.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
 use crate::{
-    fields::{list, text},
+    fields::{get, has, list, text},
     meta,
     status::{Errors, Path},
 };
@@ -19,6 +19,15 @@ pub(crate) fn readiness_gates(spec: &Value, path: &Path<'_>, errors: &mut Errors
             kind,
             meta::qualified_name(kind),
         );
+    }
+}
+
+pub(crate) fn scheduling_group(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let path = path.child("schedulingGroup.podGroupName");
+    if let Some(name) = get(spec, "/schedulingGroup/podGroupName").as_str() {
+        errors.invalid_each(&path, name, meta::dns1123_subdomain(name));
+    } else if has(spec, "schedulingGroup") {
+        errors.invalid(&path, Value::Null, "must specify one of: `podGroupName`");
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) fn validate(spec: &Value, is_mirror: bool, path: &Path<'_>, errors: &
     host_aliases(spec, path, errors);
     classes_and_overhead(spec, path, errors);
     operating_system::os(&ctx, path, errors);
+    gates::scheduling_group(spec, path, errors);
 }
 
 fn restart_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{
     fields::{entries, get, integer, list, text},
     shared::{
-        addresses, deprecated_labels, no_effect, node_selector,
+        addresses, deprecated_labels, node_selector,
         pod_spec::{
             affinity::{PREFERRED, REQUIRED},
             annotations::{POD_SECCOMP, SECCOMP_PREFIX, app_armor_warning},
@@ -95,10 +95,6 @@ fn spec(spec: &Value, path: &str, out: &mut Vec<String>) {
     repeated(spec, path, out);
     addresses(spec, path, out);
     volumes::warnings(spec, path, out);
-    if !list(spec, "resourceClaims").is_empty() {
-        let reason = no_effect::DEVICES;
-        out.push(format!("{path}.resourceClaims: has no effect in this cluster: {reason}"));
-    }
     for (key, index, container) in containers(spec) {
         self::container(container, format_args!("{path}.{key}[{index}]"), out);
     }

@@ -4,6 +4,7 @@
 //! is committed together with the object. Concurrent writes can't exceed the quota, and a failed write consumes
 //! nothing. Such writes take [`turns`]. As upstream, the quota controller releases usage when objects are deleted.
 
+mod devices;
 mod scopes;
 pub(super) mod turns;
 mod usage;
@@ -46,7 +47,7 @@ impl Charge {
     pub(crate) async fn renew(&mut self, review: &Review<'_>, new: &Value) -> Result<(), Status> {
         self.turn.overtaken();
         review.lister.catch_up().await?;
-        self.updates = updates(review, new, quotas(review, new).await?)?;
+        self.updates = updates(review, new, quotas(review, new).await?).await?;
         Ok(())
     }
 }
@@ -61,11 +62,11 @@ pub(crate) async fn charge(
         return Ok(None);
     }
     let turn = turns.take(review.namespace()).await;
-    let updates = updates(review, new, quotas(review, new).await?)?;
+    let updates = updates(review, new, quotas(review, new).await?).await?;
     Ok((!updates.puts.is_empty()).then_some(Charge { updates, turn }))
 }
 
-fn updates(review: &Review<'_>, new: &Value, quotas: Vec<Quota>) -> Result<Txn, Status> {
+async fn updates(review: &Review<'_>, new: &Value, quotas: Vec<Quota>) -> Result<Txn, Status> {
     let refuse = |why: &str| Err(review.forbidden(Some(new), why));
     for quota in &quotas {
         let name = fields::text(&quota.stored.object, "/metadata/name");
@@ -81,7 +82,10 @@ fn updates(review: &Review<'_>, new: &Value, quotas: Vec<Quota>) -> Result<Txn, 
             return refuse(&format!("status unknown for quota: {name}, resources: {unknown}"));
         }
     }
-    let increase = increase(review, new);
+    let mut increase = increase(review, new);
+    if review.creates("resource.k8s.io", "resourceclaims") {
+        increase.extend(Box::pin(devices::usage(review, new)).await?);
+    }
     let mut txn = Txn::default();
     for quota in quotas {
         let asked = masked(&increase, |resource| quota.hard.contains_key(resource));

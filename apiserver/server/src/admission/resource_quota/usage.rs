@@ -44,7 +44,8 @@ pub(super) fn measures(kind: &Kind, resource: &str) -> bool {
         return true;
     }
     if !kind.resource.group.is_empty() {
-        return false;
+        return kind.is("resource.k8s.io", "resourceclaims")
+            && api::device_quota::measures(resource);
     }
     if resource == kind.resource.plural && LEGACY_COUNTS.contains(&resource) {
         return true;

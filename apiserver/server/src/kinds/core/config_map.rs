@@ -1,7 +1,9 @@
 //! ConfigMaps: size limit and immutability.
 
 use api::status::FieldError;
+use parking_lot::RwLock;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 use crate::fields;
 use crate::strategy::{Ctx, Strategy};
@@ -10,6 +12,17 @@ use crate::strategy::{Ctx, Strategy};
 const MAX_BYTES: usize = 1 << 20;
 
 pub(crate) const STRATEGY: &dyn Strategy = &ConfigMap;
+
+/// Validates a ConfigMap. Each line of the error is one cause.
+type Check = fn(&Value) -> Result<(), String>;
+
+static CHECKS: RwLock<BTreeMap<(&str, &str), Check>> = RwLock::new(BTreeMap::new());
+
+/// Lets the servers of this process refuse invalid data in the ConfigMap, given by namespace and name, that
+/// configures another component.
+pub fn check_config_map(name: (&'static str, &'static str), check: Check) {
+    CHECKS.write().insert(name, check);
+}
 
 struct ConfigMap;
 
@@ -22,6 +35,15 @@ impl Strategy for ConfigMap {
         }
         if let Some(old) = old {
             check_immutable(object, old, &["data", "binaryData"], &mut errors);
+        }
+        let name =
+            (fields::text(object, "/metadata/namespace"), fields::text(object, "/metadata/name"));
+        let check = CHECKS.read().iter().find(|(one, _)| **one == name).map(|(_, check)| *check);
+        if let Some(check) = check
+            && old.is_none_or(|old| old["data"] != object["data"])
+            && let Err(causes) = check(object)
+        {
+            errors.extend(causes.lines().map(|cause| FieldError::invalid_omitted("data", cause)));
         }
         errors
     }

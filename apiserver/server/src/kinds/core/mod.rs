@@ -1,6 +1,6 @@
 //! Kinds of the core group.
 
-pub(super) mod config_map;
+pub(crate) mod config_map;
 pub(super) mod endpoints;
 pub(super) mod event;
 pub(super) mod limit_range;

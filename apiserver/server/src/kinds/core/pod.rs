@@ -56,6 +56,7 @@ impl Strategy for Pod {
                 &["metadata", "ownerReferences"],
             ]),
             field_value,
+            shares_revisions: true,
             indexed_field: Some("spec.nodeName"),
             ..Rules::DEFAULT
         }

@@ -52,16 +52,21 @@ impl Strategy for Claim {
         old: Option<&'a Value>,
     ) -> BoxFuture<'a, Result<Vec<FieldError>, Status>> {
         Box::pin(async move {
-            let Some(field) = self.admin_field(object, old) else { return Ok(Vec::new()) };
+            let mut errors = match old {
+                Some(old) => super::claim_status::authorize(ctx, object, old).await,
+                None => Vec::new(),
+            };
+            let Some(field) = self.admin_field(object, old) else { return Ok(errors) };
             let namespace = ctx.read("", "namespaces", text(object, "/metadata/namespace")).await?;
             if namespace["metadata"]["labels"][ADMIN_LABEL] == "true" {
-                return Ok(Vec::new());
+                return Ok(errors);
             }
             let why = format!(
                 "admin access to devices requires the `{ADMIN_LABEL}: true` label on the \
                  containing namespace"
             );
-            Ok(vec![FieldError::forbidden(&field, &why)])
+            errors.insert(0, FieldError::forbidden(&field, &why));
+            Ok(errors)
         })
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn bindings(call: &Call) -> Result<Answer, Status> {
     bind(&pod, binding, &options, Vec::new()).await
 }
 
-fn decode(call: &Call) -> Result<(Value, WriteOptions), Status> {
+pub(super) fn decode(call: &Call) -> Result<(Value, WriteOptions), Status> {
     input::encoding(call)?;
     let options = WriteOptions::parse(&call.info.query, write_options::Write::Create)?;
     let ty = registry().kind(GVK.group, GVK.version, GVK.kind);
@@ -70,9 +70,7 @@ async fn bind(
     options: &WriteOptions,
     labels: Vec<(String, Value)>,
 ) -> Result<Answer, Status> {
-    admission::mutate(call, Operation::Create, Some(&mut binding), None, options.dry_run).await?;
-    admission::validate(call, Operation::Create, Some(&binding), None, options.dry_run).await?;
-    check_target(&binding)?;
+    admit(call, &mut binding, options).await?;
     let ctx = call.ctx(options.dry_run);
     let key = call.key(call.namespace(), &call.info.name);
     let mut attempts = Attempts::of(call);
@@ -80,12 +78,7 @@ async fn bind(
         let item = call.read(&key, attempts.is_retry()).await?;
         let item = item.ok_or_else(|| call.not_found())?;
         let (old, entries) = call.decode_unmanaged(&item)?;
-        for field in ["uid", "resourceVersion"] {
-            check_precondition(call, &binding, &old, field, options.dry_run)?;
-        }
-        check_pod(&old)?;
-        let mut new = bound(&old, &binding, &labels);
-        before::canonical(&call.kind, &mut new)?;
+        let mut new = assign(call, &binding, &old, &labels, options)?;
         let write = Write {
             key: key.clone(),
             new: Some(&mut new),
@@ -99,6 +92,33 @@ async fn bind(
         }
     }
     Err(crate::rest::update::conflict(call))
+}
+
+pub(super) async fn admit(
+    call: &Call,
+    binding: &mut Value,
+    options: &WriteOptions,
+) -> Result<(), Status> {
+    admission::mutate(call, Operation::Create, Some(binding), None, options.dry_run).await?;
+    admission::validate(call, Operation::Create, Some(binding), None, options.dry_run).await?;
+    check_target(binding)
+}
+
+/// Returns the Pod as an admitted binding leaves it.
+pub(super) fn assign(
+    call: &Call,
+    binding: &Value,
+    old: &Value,
+    labels: &[(String, Value)],
+    options: &WriteOptions,
+) -> Result<Value, Status> {
+    for field in ["uid", "resourceVersion"] {
+        check_precondition(call, binding, old, field, options.dry_run)?;
+    }
+    check_pod(old)?;
+    let mut new = bound(old, binding, labels);
+    before::canonical(&call.kind, &mut new)?;
+    Ok(new)
 }
 
 /// Checks that the target is a node.
@@ -140,7 +160,7 @@ fn check_pod(pod: &Value) -> Result<(), Status> {
 }
 
 /// Zone and region labels of a node.
-async fn topology(call: &Call, node: &str) -> Result<Vec<(String, Value)>, Status> {
+pub(super) async fn topology(call: &Call, node: &str) -> Result<Vec<(String, Value)>, Status> {
     let key = keys::object(&keys::folder("", "nodes"), "", node);
     let Some(item) = call.server.storage.get_local(&key).await?.item else { return Ok(Vec::new()) };
     let labels = document::head(&item.value).unwrap_or_default().metadata.labels;

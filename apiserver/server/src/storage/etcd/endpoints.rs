@@ -1,5 +1,6 @@
 //! Connections to the store's endpoints: selection, failover and classification of errors.
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use proto::etcdserverpb::{
     StatusRequest, kv_client::KvClient, lease_client::LeaseClient,
@@ -12,6 +13,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use stdx::FailureLog;
+use stdx::reload::Reload;
 use tokio::time::Instant;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, ConnectError, Status};
@@ -37,7 +39,9 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 /// Endpoints of the store and the one in use.
 pub(super) struct Endpoints {
-    channels: Vec<Channel>,
+    channels: ArcSwap<Vec<Channel>>,
+    /// Channels with the current certificates. They take over after a failure, which may be an expired certificate.
+    renewed: Reload<Vec<Channel>, Error>,
     current: AtomicUsize,
     /// Endpoints that are known to [order progress responses](orders_progress). Others may be upgraded any time.
     order_progress: Vec<AtomicBool>,
@@ -75,35 +79,44 @@ fn tls(config: &Config) -> Result<ClientTlsConfig, Error> {
     }
 }
 
+fn channels(config: &Config) -> Result<Vec<Channel>, Error> {
+    let channels = config.servers.iter().map(|url| {
+        let bad = |error: tonic::transport::Error| {
+            other(format!("--etcd-servers: {url:?}: {}", stdx::chain(&error)))
+        };
+        let mut endpoint = Endpoint::from_shared(url.clone()).map_err(bad)?;
+        if url.starts_with("https://") {
+            // tonic would take the brackets of an IPv6 address for a part of the server's name.
+            let name = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
+            let tls = tls(config)?.domain_name(name);
+            endpoint = endpoint.tls_config(tls).map_err(bad)?;
+        } else if !url.starts_with("http://") {
+            return Err(other(format!("--etcd-servers: {url:?} is neither http nor https")));
+        }
+        let endpoint = endpoint
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW);
+        Ok(endpoint.connect_lazy())
+    });
+    channels.collect()
+}
+
 impl Endpoints {
     /// Configures the endpoints; connections are opened on first use.
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         if config.servers.is_empty() {
             return Err(other("--etcd-servers is empty".to_owned()));
         }
-        let channels = config.servers.iter().map(|url| {
-            let bad = |error: tonic::transport::Error| {
-                other(format!("--etcd-servers: {url:?}: {}", stdx::chain(&error)))
-            };
-            let mut endpoint = Endpoint::from_shared(url.clone()).map_err(bad)?;
-            if url.starts_with("https://") {
-                // tonic would take the brackets of an IPv6 address for a part of the server's name.
-                let name = endpoint.uri().host().unwrap_or_default().trim_matches(['[', ']']);
-                let tls = tls(config)?.domain_name(name);
-                endpoint = endpoint.tls_config(tls).map_err(bad)?;
-            } else if !url.starts_with("http://") {
-                return Err(other(format!("--etcd-servers: {url:?} is neither http nor https")));
-            }
-            let endpoint = endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
-                .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-                .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW);
-            Ok(endpoint.connect_lazy())
-        });
+        let files =
+            [&config.ca, &config.cert, &config.key].into_iter().flatten().cloned().collect();
+        let own = config.clone();
+        let renewed = Reload::new(files, move || channels(&own))?;
         Ok(Self {
-            channels: channels.collect::<Result<_, _>>()?,
+            channels: ArcSwap::new(renewed.get()),
+            renewed,
             current: AtomicUsize::new(0),
             order_progress: config.servers.iter().map(|_| AtomicBool::new(false)).collect(),
             version_warning: Once::new(),
@@ -112,7 +125,7 @@ impl Endpoints {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.channels.len()
+        self.order_progress.len()
     }
 
     /// Index of the endpoint in use.
@@ -122,6 +135,7 @@ impl Endpoints {
 
     /// Switches to the next endpoint unless another request has already left `at`.
     pub(super) fn fail_over(&self, at: usize) {
+        self.channels.store(self.renewed.get());
         let next = (at + 1) % self.len();
         let order = Ordering::Relaxed;
         if self.current.compare_exchange(at, next, order, order).is_ok() && self.len() > 1 {
@@ -130,15 +144,15 @@ impl Endpoints {
     }
 
     pub(super) fn kv(&self, at: usize) -> KvClient<Channel> {
-        KvClient::new(self.channels[at].clone()).max_decoding_message_size(usize::MAX)
+        KvClient::new(self.channels.load()[at].clone()).max_decoding_message_size(usize::MAX)
     }
 
     pub(super) fn lease(&self, at: usize) -> LeaseClient<Channel> {
-        LeaseClient::new(self.channels[at].clone())
+        LeaseClient::new(self.channels.load()[at].clone())
     }
 
     pub(super) fn watch(&self, at: usize) -> WatchClient<Channel> {
-        WatchClient::new(self.channels[at].clone()).max_decoding_message_size(usize::MAX)
+        WatchClient::new(self.channels.load()[at].clone()).max_decoding_message_size(usize::MAX)
     }
 
     /// Whether a watch may ask an endpoint for its progress; not if its version is unknown.
@@ -146,7 +160,7 @@ impl Endpoints {
         if self.order_progress[at].load(Ordering::Relaxed) {
             return true;
         }
-        let mut client = MaintenanceClient::new(self.channels[at].clone());
+        let mut client = MaintenanceClient::new(self.channels.load()[at].clone());
         let Ok(status) = client.status(StatusRequest {}).await else { return false };
         let version = status.into_inner().version;
         let allows = orders_progress(&version);
@@ -226,7 +240,13 @@ pub(super) fn failure(status: &Status) -> Failure {
         Code::Internal | Code::Unknown if has("etcdserver: ") => Failure::Refused(other(text)),
         Code::OutOfRange if has("compacted") => Failure::Refused(Error::Compacted),
         Code::OutOfRange if has("future revision") => Failure::Refused(Error::Future),
-        Code::InvalidArgument if has("request is too large") => {
+        // The limits of gRPC messages, in the words of grpc-go and of tonic.
+        Code::ResourceExhausted | Code::OutOfRange
+            if has("larger than max") || has("too large") =>
+        {
+            Failure::Refused(Error::TooLarge(text))
+        }
+        Code::InvalidArgument if has("request is too large") || has("too many operations") => {
             Failure::Refused(Error::TooLarge(text))
         }
         _ if no_response => Failure::Unknown(text),

@@ -29,6 +29,7 @@ use super::status_writer::StatusWriter;
 use super::worker_state::{EVICTED, ProbeResults, TerminationCause, WorkerState};
 use super::{image_pull, lease_expiry, networking, resize, restart_all};
 use crate::ctx::Ctx;
+use crate::metrics;
 use crate::timestamps::{self, seconds};
 use crate::volume::{self, Volumes};
 use client::events::Type;
@@ -176,15 +177,31 @@ impl Worker {
         Box::pin(self.admit(victims)).await;
         self.link_logs();
         self.allocate_devices().await;
+        let mut is_starting = self.runtime_pod.sandbox.is_none();
         loop {
             let id = &self.handle.id;
             let span = tracing::info_span!("pod_sync", pod = %id, uid = id.uid);
-            match Box::pin(self.sync()).instrument(span).await {
+            let start = Instant::now();
+            let next = Box::pin(self.sync()).instrument(span).await;
+            let operation = if is_starting { "create" } else { "sync" };
+            metrics::POD_SYNC
+                .with_label_values(&[operation])
+                .observe(start.elapsed().as_secs_f64());
+            if is_starting && self.has_all_containers() {
+                is_starting = false;
+                metrics::POD_START.observe(self.began.0.elapsed().as_secs_f64());
+            }
+            match next {
                 Next::Sync => {}
                 Next::Wait(wake_at) => self.wait(wake_at).await,
                 Next::Stop => return,
             }
         }
+    }
+
+    fn has_all_containers(&self) -> bool {
+        let mut containers = self.pod.spec.iter().flat_map(|spec| &spec.containers);
+        containers.all(|container| self.runtime_pod.instances(&container.name).next().is_some())
     }
 
     async fn sync(&mut self) -> Next {
@@ -226,7 +243,9 @@ impl Worker {
 
     /// Updates what the worker knows of its containers.
     async fn refresh(&mut self) {
+        let timer = metrics::REFRESH.start_timer();
         self.runtime_pod.refresh(&*self.ctx.runtime).await;
+        timer.observe_duration();
         lease_expiry::observe(&self.ctx, &self.handle, &mut self.runtime_pod, &mut self.state);
         self.state.observe(&self.runtime_pod, Instant::now());
         if self.state.termination.is_none()
@@ -412,11 +431,9 @@ impl Worker {
             ips: self.ctx.config.node_ips().iter().map(|ip| ip.to_string()).collect(),
             runtime_name: self.ctx.runtime_version.name.clone(),
         };
-        crate::device_plugins::with_health(
-            &self.ctx.devices.manager,
-            &self.handle.id.uid,
-            status::status(self.view(), &host),
-        )
+        let (devices, status) = (&self.ctx.devices.manager, status::status(self.view(), &host));
+        let status = crate::device_plugins::with_health(devices, &self.handle.id.uid, status);
+        super::resource_claims::with_claims(&devices.claims, &self.pod, status)
     }
 
     async fn wait(&self, wake_at: Option<Instant>) {

@@ -1,7 +1,8 @@
 //! The steps of a [`Plan`](crate::pod::plan::Plan), taken for the Pod of one worker.
 
 use super::Worker;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::metrics::measured;
 use crate::node::runtime_health::when_present;
 use crate::pod::container_start::{ContainerStart, StartError, run_post_start_hook};
 use crate::pod::container_stop::ContainerStop;
@@ -11,7 +12,9 @@ use crate::pod::probe::check::Target;
 use crate::pod::runtime_pod::{UNKNOWN_EXIT_CODE, is_running};
 use crate::pod::spec::{self, ContainerKind};
 use crate::pod::worker_state::{FailureReason, RETRY_DELAY, container_statuses};
-use crate::pod::{api_object, networking, probe, resize, sandbox, single_instance};
+use crate::pod::{
+    api_object, networking, probe, resize, resource_claims, sandbox, single_instance,
+};
 use crate::volume;
 use client::events::Type;
 use k8s_openapi::api::core::v1::Container;
@@ -24,7 +27,7 @@ impl Worker {
             Step::CreateSandbox { attempt } => self.create_sandbox(attempt).await,
             Step::StopSandbox { id } => self.stop_sandbox(&id).await?,
             Step::RemoveSandbox { id } => {
-                self.ctx.runtime.remove_pod_sandbox(&id).await?;
+                measured("remove_podsandbox", self.ctx.runtime.remove_pod_sandbox(&id)).await?;
                 self.runtime_pod.old_sandboxes.retain(|sandbox| sandbox.id != id);
                 // Their logs stay: collectors may not have read the lines before a reboot.
                 self.runtime_pod.containers.retain(|container| container.sandbox != id);
@@ -46,7 +49,7 @@ impl Worker {
                 stdx::task::spawn("pre-stop-hook", stop.run_hook_only().in_current_span());
             }
             Step::RemoveContainer { id } => {
-                self.ctx.runtime.remove_container(&id).await?;
+                measured("remove_container", self.ctx.runtime.remove_container(&id)).await?;
                 self.forget_containers(|container| container.id == id);
             }
             Step::ActuateResources => self.actuate_resources().await,
@@ -58,6 +61,10 @@ impl Worker {
     /// Creates volumes, network and sandbox. After a failure, the plan tries again later.
     async fn create_sandbox(&mut self, attempt: u32) {
         self.create_log_dir();
+        if let Err(why) = Box::pin(resource_claims::prepare(&self.ctx, &self.pod)).await {
+            let message = format!("Failed to prepare dynamic resources: {why}");
+            return self.sandbox_failed(FailureReason::FailedPrepareDynamicResources, message);
+        }
         let (ctx, handle, pod) = (&self.ctx, &self.handle, &self.pod);
         let volumes = async {
             if ctx.config.create_files {
@@ -116,7 +123,7 @@ impl Worker {
     async fn stop_sandbox(&mut self, id: &str) -> Result<()> {
         let note = "Pod sandbox changed, it will be killed and re-created.";
         self.ctx.events.pod(&self.pod, Type::Normal, "SandboxChanged", note);
-        self.ctx.runtime.stop_pod_sandbox(id).await?;
+        measured("stop_podsandbox", self.ctx.runtime.stop_pod_sandbox(id)).await?;
         networking::detach(&self.ctx, &self.handle.id, &self.pod).await?;
         self.remove_network_policy();
         self.refresh().await;
@@ -359,7 +366,7 @@ impl Worker {
     /// containers for status and logs, unless the Pod was evicted.
     async fn release(&mut self) -> Result<()> {
         for sandbox in self.runtime_pod.sandboxes() {
-            self.ctx.runtime.stop_pod_sandbox(&sandbox.id).await?;
+            measured("stop_podsandbox", self.ctx.runtime.stop_pod_sandbox(&sandbox.id)).await?;
         }
         if let Some(sandbox) = &mut self.runtime_pod.sandbox {
             sandbox.ready = false;
@@ -372,10 +379,13 @@ impl Worker {
             self.volumes = volume::Volumes::default();
             volume::remove(&self.ctx, &self.handle.id.uid).await?;
         }
+        let claims = &self.ctx.devices.manager.claims;
+        Box::pin(claims.unprepare(&self.handle.id.uid)).await.map_err(Error::Pod)?;
         if self.is_evicted() || self.state.is_reclaimed {
             self.state.last_statuses = container_statuses(&self.status());
             for container in &self.runtime_pod.containers {
-                self.ctx.runtime.remove_container(&container.id).await?;
+                measured("remove_container", self.ctx.runtime.remove_container(&container.id))
+                    .await?;
             }
             self.runtime_pod.containers.clear();
             self.remove_logs().await;

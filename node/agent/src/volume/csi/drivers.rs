@@ -90,6 +90,12 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
                 Change::DevicePlugin(plugin) => {
                     crate::device_plugins::register(&ctx.devices, &plugin).await
                 }
+                Change::DraPlugin(plugin, services) => {
+                    crate::dra_drivers::register(ctx, pods, plugin, &services);
+                }
+                Change::DraPluginRemoved(plugin) => {
+                    ctx.devices.manager.claims.drivers.remove(&plugin)
+                }
                 Change::Removed(name) => {
                     ctx.csi.connected.write().remove(&name);
                     tracing::info!(driver = name, "CSI driver removed");

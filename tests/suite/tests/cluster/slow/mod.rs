@@ -6,3 +6,5 @@ mod machine_maintenance;
 mod machines;
 mod node_pressure;
 mod pod_network;
+mod prometheus;
+mod static_pods;

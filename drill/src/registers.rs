@@ -89,7 +89,7 @@ impl Registers {
         match (answer.succeeded, inner) {
             (true, Answer::ResponsePut(_)) => Some(Outcome::Written(revision)),
             (false, Answer::ResponseRange(found)) => Some(Outcome::Refused(first(&found.kvs)?)),
-            (_, other) => panic!("unexpected response in a transaction: {other:?}"),
+            _ => None,
         }
     }
 }
@@ -114,6 +114,7 @@ pub fn value_of(entry: &KeyValue) -> Option<u64> {
 /// First key of a response; the inner `None` is an absent key.
 fn first(found: &[KeyValue]) -> Option<Option<Seen>> {
     let Some(entry) = found.first() else { return Some(None) };
-    let value = value_of(entry).expect("only numbers are written");
+    // No client writes this value, so the check reports a damaged one.
+    let value = value_of(entry).unwrap_or(u64::MAX);
     Some(Some(Seen { value, revision: entry.mod_revision }))
 }

@@ -1,0 +1,170 @@
+//! State of the masters before a recovery, and the reasons against one.
+
+use anyhow::{Result, bail, ensure};
+use backup::Member;
+use proto::etcdserverpb::{
+    MemberListRequest, StatusRequest, cluster_client::ClusterClient,
+    maintenance_client::MaintenanceClient,
+};
+use std::{path::Path, time::Duration};
+use tokio::{net::TcpStream, time::timeout};
+use url::Url;
+
+use crate::machine::ports::{CLIENT_PORT, PEER_PORT};
+use crate::machine::store_members::{self, is_unanswered};
+
+/// Timeout of each step. It outlasts one retransmission of a lost SYN.
+const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// A master, as this machine finds it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Master {
+    pub name: String,
+    /// Host of its peer URL.
+    pub host: String,
+    /// Whether it is this machine.
+    pub is_own: bool,
+    pub is_voter: bool,
+    /// Whether its member accepts connections. It may be too slow to respond, or reject this machine's certificate.
+    pub listens: bool,
+    pub state: Option<State>,
+}
+
+/// Response of a member.
+#[derive(Clone, Debug, Default)]
+pub(super) struct State {
+    pub cluster: u64,
+    pub revision: i64,
+    pub has_quorum: bool,
+}
+
+async fn ask(pki: &Path, host: &str) -> Option<State> {
+    let channel =
+        timeout(TIMEOUT, store_members::channel(pki, &[format!("https://{host}:{CLIENT_PORT}")]))
+            .await
+            .ok()?
+            .ok()?;
+    let (mut cluster, mut maintenance) =
+        (ClusterClient::new(channel.clone()), MaintenanceClient::new(channel));
+    let status =
+        timeout(TIMEOUT, maintenance.status(StatusRequest {})).await.ok()?.ok()?.into_inner();
+    let confirming =
+        timeout(TIMEOUT, cluster.member_list(MemberListRequest { linearizable: true }));
+    let has_quorum = status.leader != 0
+        && confirming.await.is_ok_and(|read| read.err().is_none_or(|error| !is_unanswered(&error)));
+    let header = status.header?;
+    Some(State { cluster: header.cluster_id, revision: header.revision, has_quorum })
+}
+
+/// Asks members at the same time, with the client certificate of a directory.
+pub(super) async fn masters(pki: &Path, members: &[Member], own_host: &str) -> Vec<Master> {
+    let located = members
+        .iter()
+        .filter_map(|member| Some((member, Url::parse(member.peer_urls.first()?).ok()?)));
+    let asked = located.map(async |(member, url)| {
+        let host = url.host_str().unwrap_or_default().to_owned();
+        let connecting = timeout(
+            TIMEOUT,
+            TcpStream::connect(format!("{host}:{}", url.port().unwrap_or(PEER_PORT))),
+        );
+        let (connected, state) = tokio::join!(connecting, Box::pin(ask(pki, &host)));
+        let name = if member.name.is_empty() { host.clone() } else { member.name.clone() };
+        let listens = state.is_some() || matches!(connected, Ok(Ok(_)));
+        Master {
+            name,
+            is_own: host == own_host,
+            host,
+            is_voter: !member.is_learner,
+            listens,
+            state,
+        }
+    });
+    futures::future::join_all(asked).await
+}
+
+/// Fails if the cluster needs no recovery, or another master suits better. `own_revision` is that of this master's
+/// store, if the recovery starts from it.
+pub(super) fn ensure_needed(masters: &[Master], own_revision: Option<i64>) -> Result<()> {
+    let rollback = if own_revision.is_none() {
+        ". To go back to a backup, first run `trireme service stop` on all masters"
+    } else {
+        ""
+    };
+    let working =
+        masters.iter().filter(|one| one.state.as_ref().is_some_and(|state| state.has_quorum));
+    match working.max_by_key(|one| one.is_own) {
+        Some(own) if own.is_own => {
+            bail!("the cluster has a quorum and needs no recovery; see: trireme status{rollback}")
+        }
+        Some(Master { name, host, .. }) => bail!(
+            "{name} has a quorum: a master returns to it with `trireme rejoin {}`, a new machine with `trireme join`{rollback}",
+            host.trim_matches(['[', ']'])
+        ),
+        None => {}
+    }
+    let voters = || masters.iter().filter(|one| one.is_voter);
+    let usable = voters().filter(|one| one.listens || (one.is_own && own_revision.is_some()));
+    let usable: Vec<&str> = usable.map(|one| one.name.as_str()).collect();
+    ensure!(
+        usable.len() <= voters().count() / 2,
+        "enough masters are left for a quorum ({}): run `trireme service start` on them, and see `trireme status`. \
+         To recover without one that is broken, stop it{rollback}",
+        usable.join(", ")
+    );
+    let others = masters.iter().filter(|one| !one.is_own);
+    let newest = others.filter_map(|one| Some((one.state.as_ref()?.revision, &one.name))).max();
+    if let Some((own, (revision, name))) = own_revision.zip(newest) {
+        ensure!(
+            revision <= own,
+            "{name} has newer data (revision {revision}, here {own}): run `trireme recover` there, or stop it to do without them"
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_newest_of_a_minority_may_recover() {
+        // The first is this machine. `-` is down, `?` only listens, `q` has a quorum, a digit is a revision.
+        for (cluster, own_revision, expected) in [
+            ("5--", Some(5), ""),
+            ("55---", Some(5), ""),
+            ("-", None, ""),
+            ("-7-", None, ""),
+            ("qq-", Some(5), "needs no recovery"),
+            ("-q-", None, "trireme rejoin"),
+            ("-5-", Some(5), "enough masters"),
+            ("-??", None, "enough masters"),
+            ("-", Some(5), "enough masters"),
+            ("57---", Some(5), "newer data"),
+        ] {
+            let master = |(at, sign): (usize, char)| {
+                let state = State {
+                    revision: sign.to_digit(10).unwrap_or(0).into(),
+                    has_quorum: sign == 'q',
+                    ..State::default()
+                };
+                let state = sign.is_alphanumeric().then_some(state);
+                Master {
+                    is_own: at == 0,
+                    is_voter: true,
+                    listens: sign != '-',
+                    state,
+                    ..Master::default()
+                }
+            };
+            let masters: Vec<_> = cluster.char_indices().map(master).collect();
+            let found = ensure_needed(&masters, own_revision)
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default();
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{cluster}: {found}"
+            );
+        }
+    }
+}
