@@ -11,8 +11,8 @@ use stdx::telemetry::Format;
 use crate::process_setup::ProcessFlags;
 use crate::{
     apiserver, certs, cloud_controller_manager, completion, config_file, controllers, dev, dns,
-    doctor, drill, env, host, image, kubeconfig, machine, metrics, node, proxy, scheduler, server,
-    snapshot, status, store, terminal, token, version, why,
+    doctor, drill, env, history, host, image, kubeconfig, machine, metrics, node, proxy, restore,
+    scheduler, server, snapshot, status, store, terminal, token, version, why,
 };
 
 /// Default filter for noisy targets: openraft warns of every late heartbeat and every failed connection to a member,
@@ -116,6 +116,8 @@ pub(crate) enum Command {
     Rejoin(machine::rejoin::Args),
     Recover(machine::recover::Args),
     Backup(crate::backup::command::Args),
+    History(history::Args),
+    Restore(restore::Args),
     Service(machine::service_command::Args),
     Uninstall(machine::uninstall::Args),
     Forget(machine::forget::Args),
@@ -180,6 +182,8 @@ impl Command {
             Self::Rejoin(args) => Box::pin(machine::rejoin::run(args)).await,
             Self::Recover(args) => Box::pin(machine::recover::run(args)).await,
             Self::Backup(args) => Box::pin(crate::backup::command::run(args)).await,
+            Self::History(args) => Box::pin(history::run(args)).await,
+            Self::Restore(args) => Box::pin(restore::run(args)).await,
             Self::Service(args) => Box::pin(machine::service_command::run(args)).await,
             Self::Uninstall(args) => Box::pin(machine::uninstall::run(args)).await,
             Self::Forget(args) => Box::pin(machine::forget::run(args)).await,

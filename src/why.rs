@@ -49,7 +49,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
 }
 
-fn context_namespace(kubeconfig: &std::path::Path) -> Option<String> {
+pub(crate) fn context_namespace(kubeconfig: &std::path::Path) -> Option<String> {
     let file: serde_json::Value =
         serde_yaml_ng::from_slice(&std::fs::read(kubeconfig).ok()?).ok()?;
     let current =
