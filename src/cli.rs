@@ -139,7 +139,7 @@ pub(crate) enum Command {
     Store(Box<store::Args>),
     Snapshot(snapshot::Args),
     Apiserver(Box<apiserver::Args>),
-    Controllers(controllers::Args),
+    Controllers(Box<controllers::Args>),
     CloudControllerManager(Box<cloud_controller_manager::Args>),
     Scheduler(scheduler::Args),
     Proxy(proxy::Args),
@@ -206,7 +206,7 @@ impl Command {
             Self::Store(args) => store::run(*args).await,
             Self::Snapshot(args) => snapshot::run(args).await,
             Self::Apiserver(args) => Box::pin(apiserver::run(*args)).await,
-            Self::Controllers(args) => Box::pin(controllers::run(args)).await,
+            Self::Controllers(args) => Box::pin(controllers::run(*args)).await,
             Self::CloudControllerManager(args) => {
                 Box::pin(cloud_controller_manager::run(*args)).await
             }

@@ -12,7 +12,7 @@ use crate::{
     error::Error,
     gc, network, node,
     pause::with_pause,
-    policy, rbac, resource, storage,
+    policy, rbac, resource, scheduling, storage,
     watch::Watch,
 };
 use client::{Client, Informers, queue::Queue};
@@ -57,7 +57,7 @@ pub const CONTROLLERS: &[&Controller] = &[
     &core::persistentvolumeclaim_protection::DEF,
     &core::persistentvolume_protection::DEF,
     &storage::volumeattributesclass_protection::DEF,
-    &crate::scheduling::podgroup_protection::DEF,
+    &scheduling::podgroup_protection::DEF,
     &core::resourcequota::DEF,
     &node::ipam::DEF,
     &node::lifecycle::DEF,

@@ -18,7 +18,7 @@ struct Table {
 /// All checked tables.
 const TABLES: &[Table] = &[
     Table {
-        name: "PLUGINS",
+        name: "REGISTRY",
         rows: "scheduler/src/plugins/mod.rs",
         directory: "scheduler/src/plugins",
         other: &["mod", "tests"],

@@ -37,9 +37,13 @@ const MANIFESTS: &[(&str, &str)] = &[
     ("docker-build/job.yaml", "get job hello"),
     ("scheduling/configuration.yaml", "get configmap trireme-scheduler --namespace=kube-system"),
     ("scheduling/locality.yaml", "wait pod/reader --for=condition=Ready --timeout=2m"),
+    ("scheduling/interference.yaml", "wait pod/server --for=condition=Ready --timeout=2m"),
+    ("drill/role.yaml", "get clusterrole trireme-drill-faults"),
     ("scheduling/too-large.yaml", "get pod too-large"),
 ];
 const DOCKERFILE: &str = "docker-build/Dockerfile";
+/// Read by the tests of the crate `drill`.
+const DRILL_FILES: [&str; 2] = ["drill/scenario.yaml", "drill/commands.yaml"];
 /// Programs, each with its output in the environment of `trireme env`.
 const PROGRAMS: &[(&str, &str)] = &[(
     "etcd-client.py",
@@ -90,6 +94,7 @@ fn every_example_is_covered() -> Result<()> {
         .chain(PROGRAMS)
         .map(|(name, _)| path(name))
         .chain([path(DOCKERFILE)])
+        .chain(DRILL_FILES.map(path))
         .collect();
     assert_eq!(found, covered, "each file needs a row in MANIFESTS or PROGRAMS");
     Ok(())

@@ -32,7 +32,7 @@ async fn the_example_gets_two_nodes_and_a_bad_value_a_warning() -> Result<()> {
     require!(suite::DEV, KUBECTL);
     let cluster = CLUSTER.acquire().await?;
     let ns = cluster.namespace("interference").await?;
-    let example = harness::repository_file("examples/interference.yaml");
+    let example = harness::repository_file("examples/scheduling/interference.yaml");
     ns.kubectl
         .stdout(&["create", "--warnings-as-errors", "-f", &example.to_string_lossy()])
         .await?;
