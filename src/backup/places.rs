@@ -53,6 +53,12 @@ impl Places {
     }
 }
 
+/// Directory of this machine's backups.
+pub(crate) fn own_dir() -> PathBuf {
+    let configured = Places::of(None).ok().and_then(|places| places.backup_dirs().pop());
+    configured.unwrap_or_else(|| backups_in(&files::state()))
+}
+
 /// Backups of a dev cluster or of this master, newest first. Those of earlier clusters on this machine are left out.
 pub(crate) fn list(dev: Option<&Path>) -> Result<Vec<backup::Backup>> {
     let places = Places::of(dev)?;

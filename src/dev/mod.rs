@@ -250,7 +250,7 @@ fn choose_runtime(args: &Args, known: Option<&Cluster>, root: bool) -> Result<St
 }
 
 /// Locks the directory for this run.
-fn lock(dir: &Dir) -> Result<Flock<File>> {
+pub(crate) fn lock(dir: &Dir) -> Result<Flock<File>> {
     let path = dir.path().display();
     std::fs::create_dir_all(dir.path())
         .with_context(|| format!("{path} can't be created: use a --data-dir on a writable disk"))?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::removal::{self, Keep};
 use super::{files, forget, installation};
+use crate::backup::places;
 use crate::terminal::{self, Steps};
 use crate::{status, target_cluster};
 
@@ -32,8 +33,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     if !args.yes {
         let except = if args.keep.is_empty() { "" } else { " except what --keep names" };
+        let backups = if args.delete_backups { ", backups" } else { "" };
         terminal::confirm(&format!(
-            "this deletes all containers, volumes and data of this machine{except}"
+            "this deletes all containers, volumes{backups} and data of this machine{except}"
         ))?;
     }
     // Without a cluster that responds there is no quorum to lose.
@@ -50,8 +52,12 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     if args.keep.contains(&Keep::Store) {
         store::recovery::undo_interrupted(&files::state())?;
     }
-    let backups = crate::backup::places::backups_in(&files::state());
-    kept.extend((!args.delete_backups).then(|| backups.clone()));
+    let backups = places::own_dir();
+    // It may be a link.
+    let real_backups = backups.canonicalize().unwrap_or_else(|_| backups.clone());
+    if !args.delete_backups {
+        kept.extend([places::backups_in(&files::state()), backups, real_backups.clone()]);
+    }
     kept.extend(args.keep.into_iter().flat_map(Keep::paths));
     let mut steps = Steps::start();
     // First: a running agent would register its deleted Node again, and Pods would be replaced while they run.
@@ -68,10 +74,15 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     removal::clear(kept).await?;
     steps.done("containers, network and files removed");
-    if !args.delete_backups && backups.exists() {
+    if real_backups.exists() {
+        let advice = if args.delete_backups {
+            "delete its files yourself"
+        } else {
+            "--delete-backups deletes it"
+        };
         terminal::note(format!(
-            "  ! {} stays, with the cluster's keys and Secrets; --delete-backups deletes it",
-            backups.display()
+            "  ! {} stays, with the cluster's keys and Secrets; {advice}",
+            real_backups.display()
         ));
     }
     Ok(())
