@@ -63,12 +63,14 @@ pub(crate) fn start(
 }
 
 fn policy(values: &stored::Values) -> Policy {
-    // `get` returns only valid values.
-    let [newest, days] =
-        [RETENTION, RETENTION_DAYS].map(|name| values.get(name).parse().unwrap_or(usize::MAX));
+    // `get` replaces an invalid value by the default, which might delete backups that were meant to stay.
+    let count = |name: &str| match values.0.get(name).filter(|given| !given.is_empty()) {
+        Some(given) if given != values.get(name) => usize::MAX,
+        _ => values.get(name).parse().unwrap_or(usize::MAX),
+    };
     Policy {
         interval: settings::interval(values.get(INTERVAL)).unwrap_or_default(),
-        retention: Retention { newest, days },
+        retention: Retention { newest: count(RETENTION), days: count(RETENTION_DAYS) },
     }
 }
 
@@ -84,4 +86,17 @@ fn named_files(config: &Path) -> Vec<PathBuf> {
         .flat_map(|text| text.split([',', ':']))
         .map(PathBuf::from);
     paths.filter(|path| path.is_absolute() && path.is_file()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_retention_expires_no_backup() {
+        let newest = |given: &str| {
+            policy(&stored::Values([(RETENTION.into(), given.into())].into())).retention.newest
+        };
+        assert_eq!(["", "500", "500 ", "0"].map(newest), [24, 500, usize::MAX, usize::MAX]);
+    }
 }
