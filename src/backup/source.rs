@@ -39,6 +39,16 @@ impl S3Flags {
     }
 }
 
+/// The consequences of going back to a backup.
+pub(crate) fn loss_since(manifest: &backup::Manifest) -> String {
+    format!(
+        "all changes since {:.0} ({} ago) will be lost, and Pods created since then will be stopped; \
+         the contents of volumes are not in a backup",
+        manifest.time,
+        crate::terminal::age(manifest.time)
+    )
+}
+
 /// Warns of everything that a backup lacks.
 pub(crate) fn note_gaps(manifest: &backup::Manifest) {
     if !manifest.had_quorum {

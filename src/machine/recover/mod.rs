@@ -3,6 +3,7 @@
 //! The node's service is never stopped. Until the new store is complete, the old one is unchanged; see
 //! [`store::recovery`].
 
+mod dev_cluster;
 mod saved_files;
 mod survey;
 
@@ -16,11 +17,11 @@ use store::recovery::{self, Replacement, Successor};
 
 use self::survey::Master;
 use super::address_change::rewrite;
-use super::ports::{CLIENT_PORT, PEER_PORT, url};
+use super::ports::{CLIENT_PORT, url};
 use super::service::{self, Service};
 use super::store_members::StoreMembers;
-use super::{address, files, rejoin, store_files};
-use crate::backup::source::{S3Flags, note_gaps};
+use super::{address, files, health, rejoin, store_files};
+use crate::backup::source::{S3Flags, loss_since, note_gaps};
 use crate::terminal::{self, Steps};
 
 const USE_BACKUP: &str =
@@ -41,6 +42,14 @@ pub(crate) struct Args {
     /// IP address of this machine, if it lacks that of the backup's master; for dual stack, two with a comma.
     #[arg(long, value_name = "IP", requires = "from")]
     advertise_address: Option<PerFamily<IpAddr>>,
+    /// Data directory of a dev cluster, all of whose masters get the recovered store [default: this machine].
+    #[arg(
+        long,
+        env = "TRIREME_DATA_DIR",
+        value_name = "DIR",
+        conflicts_with = "advertise_address"
+    )]
+    data_dir: Option<PathBuf>,
     #[command(flatten)]
     s3: S3Flags,
     /// Do not ask for confirmation.
@@ -59,6 +68,13 @@ struct Recovery {
 
 /// Recovers the cluster and waits until this master is ready.
 pub(crate) async fn run(args: Args) -> Result<()> {
+    if let Some(dir) = &args.data_dir {
+        let backup = match &args.from {
+            Some(name) => Some(args.s3.open(name, Some(dir)).await?),
+            None => None,
+        };
+        return Box::pin(dev_cluster::recover(dir, backup, args.yes)).await;
+    }
     ensure!(nix::unistd::geteuid().is_root(), "`trireme recover` must run as root");
     ensure!(
         !files::config(files::MARKER).exists(),
@@ -97,6 +113,13 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
+/// Fails if other masters have a quorum: a store that is restored here would stop them.
+pub(super) async fn ensure_no_quorum_elsewhere() -> Result<()> {
+    let own = health::endpoint(Service::Server)?.ip();
+    let masters = survey::masters(&files::pki().join("etcd"), &[], own).await;
+    survey::ensure_no_quorum(&masters, survey::STOP_ALL)
+}
+
 impl Recovery {
     async fn use_own_store(&mut self) -> Result<()> {
         ensure!(
@@ -118,6 +141,8 @@ impl Recovery {
                 self.masters.iter().find(|one| one.is_own).and_then(|one| one.state.as_ref());
             let revision = state.context("this master is no member that responds: run `trireme service stop`, and try again")?.revision;
             self.approve(&pki, members, own, Some(revision), &loss(revision)).await?;
+        } else if Service::Server.is_running() {
+            survey::ensure_no_quorum(&survey::masters(&pki, &[], own).await, "")?;
         }
         let replacement = self.stop_server(&dir).await?;
         ensure!(store_files::existing(&dir).is_some(), "this master has no store: {USE_BACKUP}");
@@ -143,14 +168,8 @@ impl Recovery {
             (self.address(&flags)?, store_files::data_dir(&flags), files::pki().join("etcd"));
         let pki = if saved_files::is_needed() { opened.file(&pki) } else { pki };
         let members = running_members(&pki, own).await.unwrap_or_else(|| manifest.members.clone());
-        let loss = format!(
-            "all changes since {:.0} ({} ago) will be lost, and Pods created since then will be stopped; \
-             the contents of volumes are not in a backup",
-            manifest.time,
-            terminal::age(manifest.time)
-        );
         self.survey(&pki, &members, own).await;
-        self.approve(&pki, &members, own, None, &loss).await?;
+        self.approve(&pki, &members, own, None, &loss_since(manifest)).await?;
         let replacement = self.stop_server(&dir).await?;
         if saved_files::is_needed() {
             let aside = dir.join(store_files::unused_name(&dir)?);
@@ -204,21 +223,8 @@ impl Recovery {
         Ok(())
     }
 
-    /// Asks the members, and the masters of this machine's kubeconfig, which may have joined later.
     async fn survey(&mut self, pki: &Path, members: &[Member], own: IpAddr) {
-        let mut members = members.to_vec();
-        let servers = client::kubeconfig::load(&files::kubeconfig("admin"))
-            .map(|config| config.servers)
-            .unwrap_or_default();
-        let own_host = if own.is_ipv6() { format!("[{own}]") } else { own.to_string() };
-        for host in servers.iter().filter_map(|server| server.host_str()).chain([own_host.as_str()])
-        {
-            let peer_urls = vec![format!("https://{host}:{PEER_PORT}")];
-            if members.iter().all(|one| one.peer_urls != peer_urls) {
-                members.push(Member { name: String::new(), peer_urls, is_learner: true });
-            }
-        }
-        self.masters = survey::masters(pki, &members, &own_host).await;
+        self.masters = survey::masters(pki, members, own).await;
     }
 
     /// Checks the survey, and has the user confirm the loss.

@@ -6,15 +6,21 @@ use proto::etcdserverpb::{
     MemberListRequest, StatusRequest, cluster_client::ClusterClient,
     maintenance_client::MaintenanceClient,
 };
-use std::{path::Path, time::Duration};
-use tokio::{net::TcpStream, time::timeout};
+use std::{collections::BTreeSet, net::IpAddr, path::Path, time::Duration};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 use url::Url;
 
+use crate::machine::files;
 use crate::machine::ports::{CLIENT_PORT, PEER_PORT};
+use crate::machine::service::Service;
 use crate::machine::store_members::{self, is_unanswered};
 
 /// Timeout of each step. It outlasts one retransmission of a lost SYN.
 const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Limit of the addresses that are asked because they connected to the peer port.
+const MAX_CALLERS: usize = 16;
 
 /// A master, as this machine finds it.
 #[derive(Clone, Debug, Default)]
@@ -38,12 +44,9 @@ pub(super) struct State {
     pub has_quorum: bool,
 }
 
-async fn ask(pki: &Path, host: &str) -> Option<State> {
-    let channel =
-        timeout(TIMEOUT, store_members::channel(pki, &[format!("https://{host}:{CLIENT_PORT}")]))
-            .await
-            .ok()?
-            .ok()?;
+/// Asks the member at a client URL.
+pub(super) async fn ask(pki: &Path, url: String) -> Option<State> {
+    let channel = timeout(TIMEOUT, store_members::channel(pki, &[url])).await.ok()?.ok()?;
     let (mut cluster, mut maintenance) =
         (ClusterClient::new(channel.clone()), MaintenanceClient::new(channel));
     let status =
@@ -56,8 +59,53 @@ async fn ask(pki: &Path, host: &str) -> Option<State> {
     Some(State { cluster: header.cluster_id, revision: header.revision, has_quorum })
 }
 
-/// Asks members at the same time, with the client certificate of a directory.
-pub(super) async fn masters(pki: &Path, members: &[Member], own_host: &str) -> Vec<Master> {
+/// Asks the members with the client certificate of a directory. Masters may have joined since that list was made, so it
+/// also asks those of this machine's kubeconfig, and those that connect to this machine.
+pub(super) async fn masters(pki: &Path, members: &[Member], own: IpAddr) -> Vec<Master> {
+    let servers = client::kubeconfig::load(&files::kubeconfig("admin"))
+        .map(|config| config.servers)
+        .unwrap_or_default();
+    let own_host = url_host(own);
+    let hosts = servers.iter().filter_map(|server| Some(server.host_str()?.to_owned()));
+    let known =
+        [members.to_vec(), unlisted(members, hosts.chain([own_host.clone()]).collect())].concat();
+    let (mut masters, callers) = tokio::join!(ask_all(pki, &known, &own_host), callers(own));
+    masters.extend(ask_all(pki, &unlisted(&known, callers), &own_host).await);
+    masters
+}
+
+fn url_host(ip: IpAddr) -> String {
+    if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() }
+}
+
+/// The hosts that are not among the members, as members without a vote.
+fn unlisted(members: &[Member], hosts: BTreeSet<String>) -> Vec<Member> {
+    let urls = hosts.iter().map(|host| vec![format!("https://{host}:{PEER_PORT}")]);
+    urls.filter(|urls| members.iter().all(|one| one.peer_urls != *urls))
+        .map(|peer_urls| Member { name: String::new(), peer_urls, is_learner: true })
+        .collect()
+}
+
+/// Hosts that connect to the peer port while no server runs here. A leader keeps trying to reach a lost member, and
+/// the recovered one would stop it.
+async fn callers(own: IpAddr) -> BTreeSet<String> {
+    let mut hosts = BTreeSet::new();
+    if !Service::Server.is_running()
+        && let Ok(listener) = TcpListener::bind((own, PEER_PORT)).await
+    {
+        let accepting = async {
+            while hosts.len() < MAX_CALLERS
+                && let Ok((_, caller)) = listener.accept().await
+            {
+                hosts.insert(url_host(caller.ip()));
+            }
+        };
+        let _ = timeout(TIMEOUT, accepting).await;
+    }
+    hosts
+}
+
+async fn ask_all(pki: &Path, members: &[Member], own_host: &str) -> Vec<Master> {
     let located = members
         .iter()
         .filter_map(|member| Some((member, Url::parse(member.peer_urls.first()?).ok()?)));
@@ -67,9 +115,12 @@ pub(super) async fn masters(pki: &Path, members: &[Member], own_host: &str) -> V
             TIMEOUT,
             TcpStream::connect(format!("{host}:{}", url.port().unwrap_or(PEER_PORT))),
         );
-        let (connected, state) = tokio::join!(connecting, Box::pin(ask(pki, &host)));
+        let asking = Box::pin(ask(pki, format!("https://{host}:{CLIENT_PORT}")));
+        let (connected, state) = tokio::join!(connecting, asking);
         let name = if member.name.is_empty() { host.clone() } else { member.name.clone() };
-        let listens = state.is_some() || matches!(connected, Ok(Ok(_)));
+        // On this machine, `callers` may be listening.
+        let is_member = host != own_host || Service::Server.is_running();
+        let listens = state.is_some() || (is_member && matches!(connected, Ok(Ok(_))));
         Master {
             name,
             is_own: host == own_host,
@@ -82,14 +133,12 @@ pub(super) async fn masters(pki: &Path, members: &[Member], own_host: &str) -> V
     futures::future::join_all(asked).await
 }
 
-/// Fails if the cluster needs no recovery, or another master suits better. `own_revision` is that of this master's
-/// store, if the recovery starts from it.
-pub(super) fn ensure_needed(masters: &[Master], own_revision: Option<i64>) -> Result<()> {
-    let rollback = if own_revision.is_none() {
-        ". To go back to a backup, first run `trireme service stop` on all masters"
-    } else {
-        ""
-    };
+/// End of a refusal to go back to a backup or a snapshot.
+pub(super) const STOP_ALL: &str =
+    ". To go back to a backup, first run `trireme service stop` on all masters";
+
+/// Fails if a master has a quorum; `rollback` ends the message.
+pub(super) fn ensure_no_quorum(masters: &[Master], rollback: &str) -> Result<()> {
     let working =
         masters.iter().filter(|one| one.state.as_ref().is_some_and(|state| state.has_quorum));
     match working.max_by_key(|one| one.is_own) {
@@ -100,8 +149,15 @@ pub(super) fn ensure_needed(masters: &[Master], own_revision: Option<i64>) -> Re
             "{name} has a quorum: a master returns to it with `trireme rejoin {}`, a new machine with `trireme join`{rollback}",
             host.trim_matches(['[', ']'])
         ),
-        None => {}
+        None => Ok(()),
     }
+}
+
+/// Fails if the cluster needs no recovery, or another master suits better. `own_revision` is that of this master's
+/// store, if the recovery starts from it.
+pub(super) fn ensure_needed(masters: &[Master], own_revision: Option<i64>) -> Result<()> {
+    let rollback = if own_revision.is_none() { STOP_ALL } else { "" };
+    ensure_no_quorum(masters, rollback)?;
     let voters = || masters.iter().filter(|one| one.is_voter);
     let usable = voters().filter(|one| one.listens || (one.is_own && own_revision.is_some()));
     let usable: Vec<&str> = usable.map(|one| one.name.as_str()).collect();

@@ -5,6 +5,10 @@ use requirements::require;
 use serde_json::Value;
 use suite::DEV;
 
+/// Configuration that encrypts Secrets.
+pub(crate) const ENCRYPTION: &str = "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{\
+    resources: [secrets], providers: [{aescbc: {keys: [{name: a, secret: AAAAAAAAAAAAAAAAAAAAAA==}]}}, {identity: {}}]}]}";
+
 #[tokio::test]
 async fn a_backup_is_taken_listed_verified_and_shown_in_the_status() -> Result<()> {
     require!(DEV);
@@ -40,8 +44,7 @@ mod slow {
     };
     use suite::wait::until;
 
-    const ENCRYPTION: &str = "{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{\
-        resources: [secrets], providers: [{aescbc: {keys: [{name: a, secret: AAAAAAAAAAAAAAAAAAAAAA==}]}}, {identity: {}}]}]}";
+    use super::ENCRYPTION;
 
     /// Forms a cluster with these flags of `init`. All machines but the first have this role.
     async fn cluster<const N: usize>(site: &Site, flags: &str, role: &str) -> Result<[Machine; N]> {
@@ -150,6 +153,60 @@ mod slow {
     async fn a_survivor_with_static_pods_recovers() -> Result<()> {
         require!(Containers, MACHINES);
         Box::pin(lose_majority_and_recover("--static-pods")).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_quorum_of_masters_that_joined_after_the_backup_is_left_alone() -> Result<()> {
+        require!(Containers, MACHINES);
+        let site = Site::new().await?;
+        let [m1] = cluster(&site, "", "server").await?;
+        m1.run("cp $(trireme backup create) /tmp/backup; trireme snapshot save /tmp/snapshot")
+            .await?;
+        let backup = std::fs::read(m1.dir.join("tmp/backup"))?;
+        let join = m1.run("trireme token create --print-master-join-command").await?;
+        let [m2, m3] = [site.machine("m2", 1, 2).await?, site.machine("m3", 1, 3).await?];
+        for master in [&m2, &m3] {
+            install(master, Some(&m1)).await?;
+            master.run(join.trim()).await?;
+        }
+        m1.run("trireme service stop").await?;
+        write(&m2, "newer").await?;
+        assert_fails(&m1, "trireme snapshot restore /tmp/snapshot", "has a quorum").await?;
+
+        let bare = site.wipe(m1).await?;
+        install(&bare, Some(&m2)).await?;
+        std::fs::write(bare.dir.join("tmp/backup"), backup)?;
+        assert_fails(&bare, "trireme recover --yes --from /tmp/backup", "has a quorum").await?;
+        kubectl(&m3, "get secret newer").await.map(drop)
+    }
+
+    #[tokio::test]
+    async fn a_dev_cluster_recovers_from_a_survivor_and_from_a_backup() -> Result<()> {
+        require!(suite::DEV, suite::KUBECTL);
+        let mut cluster = harness::Cluster::start(harness::Options::simulated(1)).await?;
+        let kubectl = cluster.kubectl();
+        let create = async |name: &str| -> Result<i64> {
+            let revision = "-ojsonpath={.metadata.resourceVersion}";
+            Ok(kubectl.stdout(&["create", "configmap", name, revision]).await?.parse()?)
+        };
+        let first = create("before").await?;
+        let backup = cluster.trireme(&["backup", "create"]).await?;
+        for lost in ["master-2", "master-3"] {
+            cluster.host("kill", lost).await?;
+            std::fs::remove_dir_all(cluster.dir().join(lost).join("data"))?;
+        }
+        cluster.trireme(&["recover", "--yes"]).await?;
+        let refused = cluster.trireme(&["recover", "--yes"]).await.unwrap_err().to_string();
+        assert!(refused.contains("has a quorum"), "{refused}");
+        kubectl.stdout(&["get", "configmap", "before"]).await?;
+        let second = create("after").await?;
+
+        cluster.stop().await?;
+        cluster.trireme(&["recover", "--yes", "--from", backup.trim()]).await?;
+        cluster.boot().await?;
+        kubectl.stdout(&["get", "configmap", "before"]).await?;
+        assert!(first < second && second < create("after").await?);
+        cluster.stop().await
     }
 
     #[tokio::test(flavor = "multi_thread")]
