@@ -113,12 +113,12 @@ fn table<T: serde::Serialize>(
         terminal::note("no backups; take one with: trireme backup create");
     } else {
         terminal::line(format!(
-            "{:<20} {:>7} {:>16} {:>11}  BACKUP",
+            "{:<24} {:>7} {:>16} {:>11}  BACKUP",
             "TIME", "AGE", "REVISION", "SIZE"
         ));
         for (time, revision, bytes, name) in all.iter().map(row) {
             terminal::line(format!(
-                "{time:.0} {:>7} {revision:>16} {:>7} KiB  {name}",
+                "{time:.3} {:>7} {revision:>16} {:>7} KiB  {name}",
                 age(time),
                 bytes.div_ceil(1024)
             ));

@@ -24,6 +24,7 @@ pub(crate) struct Flags {
     backup_dir: Option<PathBuf>,
 }
 
+/// A connection to a cluster, and the place of its backups.
 pub(crate) struct Sources {
     flags: Flags,
     pub kubeconfig: PathBuf,
@@ -39,20 +40,26 @@ impl Sources {
             Some(dir) => target_cluster::open(Some(dir)).await?.kubeconfig,
             None => files::admin_kubeconfig(flags.kubeconfig.clone())?,
         };
-        let client = Client::from_kubeconfig(&kubeconfig).with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
+        let client = Client::from_kubeconfig(&kubeconfig)
+            .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
         let catalog = Catalog::discover(&client).await.context("reading the cluster's kinds")?;
-        let system = client.request(http::Method::GET, "/api/v1/namespaces/kube-system", None).await;
+        let system =
+            client.request(http::Method::GET, "/api/v1/namespaces/kube-system", None).await;
         let cluster_id = system.ok().map(|system| system["metadata"]["uid"].clone());
         Ok(Self { flags, kubeconfig, client, catalog, cluster_id })
     }
 
     pub(crate) fn kind(&self, name: &str) -> Result<&ServedKind> {
-        self.catalog.find(name).with_context(|| format!("the server doesn't have a resource type {name:?}"))
+        self.catalog
+            .find(name)
+            .with_context(|| format!("the server doesn't have a resource type {name:?}"))
     }
 
     pub(crate) async fn timeline(&self) -> Result<Timeline> {
         let config = client::kubeconfig::load(&self.kubeconfig)?;
-        let masters = config.servers.iter().map(|url| Client::remote(client::Config { servers: vec![url.clone()], ..config.clone() }));
+        let masters = config.servers.iter().map(|url| {
+            Client::remote(client::Config { servers: vec![url.clone()], ..config.clone() })
+        });
         Ok(Timeline::read(&masters.collect::<Result<Vec<_>, _>>()?).await?)
     }
 
@@ -67,13 +74,19 @@ impl Sources {
     }
 
     /// Reads the versions of the wanted keys from a backup, by key and oldest first, and its compacted revision.
-    pub(crate) async fn read(&self, backup: &Backup, is_wanted: impl Fn(&[u8]) -> bool + Send + 'static) -> Result<(Vec<Vec<Version>>, i64)> {
+    pub(crate) async fn read(
+        &self,
+        backup: &Backup,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Result<(Vec<Vec<Version>>, i64)> {
         let system = server::storage::offline::key("", "namespaces", "", "kube-system");
         let wants_system = is_wanted(&system);
         let (file, also) = (backup.clone(), system.clone());
         let read = move || -> Result<_> {
             let opened = file.open()?;
-            let stored = store::snapshot::versions(&opened.snapshot(), &|key| key == also || is_wanted(key))?;
+            let stored = store::snapshot::versions(&opened.snapshot(), &|key| {
+                key == also || is_wanted(key)
+            })?;
             Ok((opened, stored))
         };
         let (opened, (stored, compacted)) = tokio::task::spawn_blocking(read).await??;
@@ -84,10 +97,20 @@ impl Sources {
                 0 => None,
                 _ => Some(decoder.decode(&one.key, one.value, one.mod_revision).await?),
             };
-            keys.entry(one.key).or_default().push(Version { revision: one.mod_revision, object, backup: Some(backup.manifest.time) });
+            keys.entry(one.key).or_default().push(Version {
+                revision: one.mod_revision,
+                object,
+                backup: Some(backup.manifest.time),
+            });
         }
-        let id = keys.get(&system).and_then(|versions| versions.last()?.object.as_ref()).map(|system| &system["metadata"]["uid"]);
-        let own = self.cluster_id.as_ref().context("the namespace kube-system must be readable to tell this cluster's backups")?;
+        let id = keys
+            .get(&system)
+            .and_then(|versions| versions.last()?.object.as_ref())
+            .map(|system| &system["metadata"]["uid"]);
+        let own = self
+            .cluster_id
+            .as_ref()
+            .context("the namespace kube-system must be readable to tell this cluster's backups")?;
         anyhow::ensure!(id == Some(own), "it is of another cluster");
         keys.retain(|key, _| wants_system || *key != system);
         Ok((keys.into_values().collect(), compacted))

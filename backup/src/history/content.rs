@@ -8,8 +8,8 @@ use super::catalog::group_kind;
 pub(super) const CLAIM: (&str, &str) = ("", "PersistentVolumeClaim");
 pub(super) const SERVICE: (&str, &str) = ("", "Service");
 pub(super) const NAMESPACE: (&str, &str) = ("", "Namespace");
-const POD: (&str, &str) = ("", "Pod");
-const JOB: (&str, &str) = ("batch", "Job");
+pub(super) const POD: (&str, &str) = ("", "Pod");
+pub(super) const JOB: (&str, &str) = ("batch", "Job");
 
 /// Prefixes of the annotations in which controllers keep their state.
 const STATE_ANNOTATIONS: [&str; 8] = [
@@ -72,6 +72,13 @@ pub(super) fn is_derived(object: &Value) -> bool {
         {
             true
         }
+        // The addresses of the masters that run now.
+        ("", "Endpoints") | ("discovery.k8s.io", "EndpointSlice")
+            if object["metadata"]["namespace"] == "default"
+                && object["metadata"]["name"] == "kubernetes" =>
+        {
+            true
+        }
         kind => is_transient(kind) || has_controller(object),
     }
 }
@@ -104,19 +111,25 @@ fn is_state(annotation: &str) -> bool {
     STATE_ANNOTATIONS.iter().any(|prefix| annotation.starts_with(prefix))
 }
 
+/// Whether a Pod's author has chosen its node. A binding leaves no entry in the managed fields.
+fn is_pinned(pod: &Value) -> bool {
+    list(pod, "/metadata/managedFields")
+        .iter()
+        .any(|write| has(write, "/fieldsV1/f:spec/f:nodeName"))
+}
+
 /// An object as a user would create it.
 pub(super) fn for_creation(past: &Value) -> Value {
     let mut object = past.clone();
     object["metadata"] = json!({});
-    for path in
-        ["/metadata/name", "/metadata/namespace", "/metadata/labels", "/metadata/annotations"]
-    {
-        copy(&mut object, past, path);
+    for field in ["name", "namespace", "labels", "annotations", "finalizers"] {
+        copy(&mut object, past, &format!("/metadata/{field}"));
     }
     if let Some(Value::Object(annotations)) = find_mut(&mut object, "/metadata/annotations") {
         annotations.retain(|key, _| !is_state(key));
     }
     let generated: &[&str] = match group_kind(past) {
+        POD if is_pinned(past) => &["/spec/ephemeralContainers", "/spec/priority"],
         POD => &["/spec/nodeName", "/spec/ephemeralContainers", "/spec/priority"],
         JOB if !flag(past, "/spec/manualSelector") => &[
             "/spec/selector",

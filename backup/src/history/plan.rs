@@ -12,8 +12,8 @@ use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 
 use super::catalog::{Catalog, group_kind};
-use super::content::{self, CLAIM};
-use super::recent::Objects;
+use super::content::{self, CLAIM, JOB, POD};
+use super::recent::{Objects, revision_of};
 use super::versions::{Difference, differences};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -119,8 +119,25 @@ fn is_terminating(object: &Value) -> bool {
     has(object, "/metadata/deletionTimestamp")
 }
 
-/// Plans the writes in their order. `gap` is the time between the past state and the later one that was asked for.
-pub fn plan(past: &[Value], present: &Present, gap: Option<(Timestamp, Timestamp)>) -> Vec<Step> {
+/// The span between a backup and the later state that was asked for.
+#[derive(Clone, Copy, Debug)]
+pub struct Gap {
+    pub backup_time: Timestamp,
+    pub wanted_time: Option<Timestamp>,
+    pub wanted_revision: Option<i64>,
+}
+
+impl Gap {
+    /// Whether an object was last written in this span, so that it is already as it was asked for.
+    fn has_last_write_of(self, object: &Value) -> bool {
+        let by_time = |(written, wanted)| self.backup_time < written && written < wanted;
+        self.wanted_revision.is_some_and(|wanted| revision_of(object) <= wanted)
+            || last_write(object).zip(self.wanted_time).is_some_and(by_time)
+    }
+}
+
+/// Plans the writes in their order.
+pub fn plan(past: &[Value], present: &Present, gap: Option<Gap>) -> Vec<Step> {
     let mut wanted: Vec<_> = past.iter().filter(|object| !content::is_derived(object)).collect();
     wanted.sort_by_cached_key(|object| (content::rank(object), name_of(object)));
     let step = |past: &Value| {
@@ -137,9 +154,7 @@ pub fn plan(past: &[Value], present: &Present, gap: Option<(Timestamp, Timestamp
             Some(now) if content::is_never_updated(now) => None,
             Some(now) => {
                 let step = update(past, now, present.is_autoscaled(now))?;
-                let is_in_gap =
-                    |written| gap.is_some_and(|(from, to)| from < written && written < to);
-                if last_write(now).is_some_and(is_in_gap) {
+                if gap.is_some_and(|gap| gap.has_last_write_of(now)) {
                     skip("was last written after the backup, but before the time given")
                 } else {
                     Some(step)
@@ -178,6 +193,9 @@ fn creation(past: &Value, present: &Present) -> Step {
     // With references to the old uids, the garbage collector would delete it again.
     if let Some(owners) = past["metadata"].get("ownerReferences") {
         step.object["metadata"]["annotations"][content::OWNERS] = owners.to_string().into();
+    }
+    if matches!(group_kind(past), JOB | POD) {
+        step.note = Some("runs again from its start".into());
     }
     let volume = text(past, "/spec/volumeName");
     if group_kind(past) == CLAIM && !volume.is_empty() {

@@ -69,18 +69,24 @@ impl Objects<'_> {
         }
     }
 
-    async fn try_versions(&self) -> Result<(Vec<Version>, i64), Error> {
-        let (present, now) = self.list(None).await?;
-        // The API doesn't tell its oldest revision.
-        let (mut compacted, mut oldest, mut first) = (0, now, present.clone());
+    /// Finds the oldest revision that is not compacted by bisection, because the API doesn't tell it.
+    async fn oldest_revision(&self, now: i64) -> Result<i64, Error> {
+        let (mut compacted, mut oldest) = (0, now);
         while oldest - compacted > 1 {
             let middle = oldest.midpoint(compacted);
             match self.list(Some(middle)).await {
-                Ok((objects, _)) => (oldest, first) = (middle, objects),
+                Ok(_) => oldest = middle,
                 Err(error) if error.is_expired() => compacted = middle,
                 Err(error) => return Err(error),
             }
         }
+        Ok(oldest)
+    }
+
+    async fn try_versions(&self) -> Result<(Vec<Version>, i64), Error> {
+        let (present, now) = self.list(None).await?;
+        let oldest = self.oldest_revision(now).await?;
+        let (first, _) = self.list(Some(oldest)).await?;
         let mut versions: Vec<_> = first
             .into_iter()
             .map(|object| Version {
@@ -134,6 +140,13 @@ impl Objects<'_> {
     }
 }
 
+/// The oldest revision at which a namespace can be read.
+pub async fn oldest_revision(client: &Client, namespace: &str) -> Result<i64, Error> {
+    let itself =
+        Objects { client, resource: &Namespace::resource(), namespace, name: Some(namespace) };
+    itself.oldest_revision(itself.list(None).await?.1).await
+}
+
 /// A Namespace and its objects at a revision.
 pub async fn namespace(
     client: &Client,
@@ -179,6 +192,6 @@ pub async fn lost_definitions(
     Ok(names.filter(|name| catalog.find(name).is_none()).map(str::to_owned).collect())
 }
 
-fn revision_of(object: &Value) -> i64 {
+pub(super) fn revision_of(object: &Value) -> i64 {
     text(object, "/metadata/resourceVersion").parse().unwrap_or(0)
 }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::plan::{Action, Present, name_of, plan};
+use super::plan::{Action, Gap, Present, name_of, plan};
 use super::{Operation, Timeline, Version, describe};
 
 fn second(number: i64) -> Timestamp {
@@ -72,15 +72,33 @@ fn versions_name_their_writers_and_hide_secrets() {
 #[test]
 fn an_old_backup_does_not_undo_writes_from_before_the_time() {
     let past = [written("ConfigMap", "old", "m", 10)];
-    let action = |time| {
-        plan(
-            &past,
-            &present(&[written("ConfigMap", "new", "m", time)]),
-            Some((second(20), second(40))),
-        )[0]
-        .action
+    let action = |written_at: i64, gap| {
+        let mut now = written("ConfigMap", "new", "m", written_at);
+        now["metadata"]["resourceVersion"] = written_at.to_string().into();
+        plan(&past, &present(&[now]), Some(gap))[0].action
     };
-    assert_eq!([30, 50].map(action), [Action::Skip, Action::Update]);
+    for (wanted_time, wanted_revision) in [(Some(second(40)), None), (None, Some(40))] {
+        let gap = Gap { backup_time: second(20), wanted_time, wanted_revision };
+        assert_eq!([action(30, gap), action(50, gap)], [Action::Skip, Action::Update]);
+    }
+}
+
+#[test]
+fn a_pod_keeps_its_node_only_if_its_author_chose_it() {
+    let node = |field: &str| {
+        let metadata = json!({"managedFields": [{"fieldsV1": {"f:spec": {field: {}}}}]});
+        let pod = object("Pod", json!({"metadata": metadata, "spec": {"nodeName": "n"}}));
+        plan(&[pod], &present(&[]), None)[0].object["spec"]["nodeName"].clone()
+    };
+    assert_eq!(["f:nodeName", "f:containers"].map(node), [json!("n"), Value::Null]);
+}
+
+#[test]
+fn the_addresses_of_earlier_masters_do_not_come_back() {
+    let mut endpoints = object("Endpoints", json!({"metadata": {"namespace": "default"}}));
+    assert_eq!(plan(&[endpoints.clone()], &present(&[]), None).len(), 1);
+    endpoints["metadata"]["name"] = "kubernetes".into();
+    assert!(plan(&[endpoints], &present(&[]), None).is_empty());
 }
 
 #[test]

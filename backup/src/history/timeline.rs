@@ -45,6 +45,11 @@ impl Timeline {
     /// The time by which a revision was written; `None` if it is older than the samples.
     pub fn time_of(&self, revision: i64) -> Option<Timestamp> {
         self.0.iter().find(|(sampled, _)| *sampled < revision)?;
+        self.first_time_with(revision)
+    }
+
+    /// The earliest time for which [`at`](Self::at) gives this revision or a later one.
+    pub fn first_time_with(&self, revision: i64) -> Option<Timestamp> {
         self.0.iter().filter(|(sampled, _)| *sampled >= revision).map(|(_, seen)| *seen).min()
     }
 }
