@@ -51,10 +51,6 @@ fn runtime_config() -> Result<runtime::Config> {
 
 /// Stops the agent, and then each container with its stop signal and its Pod's grace period.
 pub(super) async fn stop_node() -> Result<()> {
-    // Its end would otherwise start services in the middle of the removal.
-    if let Err(error) = super::service::fault::Injection::end(None).await {
-        terminal::note(format!("  ! fault of a drill not ended: {error:#}"));
-    }
     Service::Node.disable().await.context("stopping the Node service")?;
     // A broken runtime must not prevent its own removal.
     if let Err(error) = stop_containers().await {

@@ -282,6 +282,7 @@ impl Service {
 
     /// Stops the service until it is started again or the machine reboots.
     pub(super) async fn stop(self) -> Result<()> {
+        fault::end_before_stop().await;
         if self.is_static_pods() {
             return static_pods::stop().await;
         }
@@ -293,6 +294,7 @@ impl Service {
 
     /// Stops the service as a crash would. Without a quorum, a server would wait for its open requests to time out.
     pub(super) async fn kill(self) -> Result<()> {
+        fault::end_before_stop().await;
         let pids: Vec<Pid> = if self.is_static_pods() {
             static_pods::hold()?;
             Component::MASTER.into_iter().filter_map(Component::process).collect()
@@ -312,6 +314,7 @@ impl Service {
 
     /// Stops and disables the service.
     pub(super) async fn disable(self) -> Result<()> {
+        fault::end_before_stop().await;
         if self.is_static_pods() {
             static_pods::stop().await?;
         }

@@ -268,6 +268,47 @@ def the_container_survives_a_restart_and_a_crash_of_the_agent(machine: Machine) 
     expect(container_of(machine, WEB), container)
 
 
+def drill_command(machine: Machine, fault: str, duration: str) -> list[str]:
+    """A drill from outside with one fault of the guest."""
+    scenario = machine.directory / "drill.yaml"
+    scenario.write_text(f"steps: [{{fault: {fault}, target: host/vm, duration: {duration}}}]")
+    flags = ["--yes", "--interval=250ms", "--recovery-timeout=6m", "--skip-probe=services,dns"]
+    return [str(machine.binary), "drill", str(scenario), f"--kubeconfig={machine.kubeconfig}", *flags]
+
+
+def agent_pid(machine: Machine) -> int:
+    return int(machine.run("systemctl show -P MainPID trireme-node"))
+
+
+def until_fault_is_gone(machine: Machine) -> None:
+    until("the fault's unit is gone", lambda: "trireme-fault-" not in machine.run("systemctl list-units --all --full"))
+    until("the agent runs", lambda: machine.run("systemctl is-active trireme-node"))
+    until_served(machine)
+
+
+def the_container_survives_a_drill_that_kills_the_agent(machine: Machine) -> None:
+    container, old = container_of(machine, WEB), agent_pid(machine)
+    output_of(drill_command(machine, "kill", "15s"))
+    until_fault_is_gone(machine)
+    assert agent_pid(machine) != old, "the old process still runs"
+    until_ready(machine, WEB)
+    expect(container_of(machine, WEB), container)
+
+
+def systemd_ends_the_freeze_of_a_drill_whose_executor_is_killed(machine: Machine) -> None:
+    pid = agent_pid(machine)
+    state = f"grep State /proc/{pid}/status"
+    with subprocess.Popen(drill_command(machine, "freeze", "10m")) as drill:
+        try:
+            until("the agent is frozen", lambda: "stopped" in machine.run(state))
+            machine.run("systemctl kill --kill-who=main --signal=KILL 'trireme-fault-*'")
+            until("the agent continues", lambda: "stopped" not in machine.run(state))
+        finally:
+            drill.terminate()
+    until_fault_is_gone(machine)
+    expect(agent_pid(machine), pid)
+
+
 def services_survive_a_reload_of_the_firewall(machine: Machine) -> None:
     # Debian's file flushes all rules. Like ufw, this version also drops forwarded packets.
     machine.run("sed -i '/hook forward/s/;/; policy drop;/' /etc/nftables.conf && grep drop /etc/nftables.conf")
@@ -385,6 +426,8 @@ AS_NODE: list[Scenario] = [
     log_collectors_find_the_log,
     limits_survive_a_daemon_reload,
     the_container_survives_a_restart_and_a_crash_of_the_agent,
+    the_container_survives_a_drill_that_kills_the_agent,
+    systemd_ends_the_freeze_of_a_drill_whose_executor_is_killed,
     services_survive_a_reload_of_the_firewall,
     routes_survive_a_restart_of_networkd,
     a_power_off_marks_the_node_and_stops_its_pods_in_order,

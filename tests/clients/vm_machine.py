@@ -42,7 +42,7 @@ for dir in etc var/lib var/log; do
   mkdir -p $dir $dir.work
   mount -t overlay -o lowerdir=/$dir,upperdir=$dir,workdir=$dir.work overlay /$dir
 done
-"$1" init --no-node --name master --advertise-address {HOST} --output json >init.json
+"$1" init --no-node --name master --set drills=true --advertise-address {HOST} --output json >init.json
 cp /var/lib/trireme/admin.conf kubeconfig
 """
 

@@ -252,7 +252,10 @@ async fn authorized(
     if let Some(handler) = server.faults.get().filter(|_| info.group == crate::faults::GROUP) {
         let (storage, body) = (server.storage.clone(), read(request.body).await);
         let serving = crate::faults::serve(handler, storage, info, request.user.name.clone(), body);
-        return Box::pin(serving).await.unwrap_or_else(|status| respond::failure(form, &status));
+        return match Box::pin(serving).await {
+            Ok(json) => respond::respond(200, "application/json", stdx::serve::full(json)),
+            Err(status) => respond::failure(form, &status),
+        };
     }
     let aggregated = match info.prefix.as_str() {
         // An APIService for their group must not take the nodes' Leases away.

@@ -4,13 +4,11 @@
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::Response;
 use serde_json::Value;
-use stdx::serve::Body;
 
 use crate::error::no_such_resource;
 use crate::request_info::RequestInfo;
-use crate::{audit, respond, storage};
+use crate::{audit, storage};
 
 pub const GROUP: &str = "drill.trireme.dev";
 
@@ -28,13 +26,14 @@ pub struct Request {
 /// Implementation of the [`GROUP`].
 pub type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Value, Status>> + Send + Sync>;
 
+/// Returns the JSON of the response.
 pub(crate) async fn serve(
     handler: &Handler,
     storage: storage::Shared,
     info: RequestInfo,
     user: String,
     body: Result<Bytes, Status>,
-) -> Result<Response<Body>, Status> {
+) -> Result<String, Status> {
     // A Role with wildcards authorizes any path with its namespace.
     let path = format!("/apis/{GROUP}/v1/{}/{}", info.resource, info.name);
     if info.path != path.trim_end_matches('/') {
@@ -48,5 +47,5 @@ pub(crate) async fn serve(
     let request = Request { verb, resource: info.resource, name: info.name, user, body, storage };
     let json = handler(request).await?.to_string();
     audit::response(json.as_bytes());
-    Ok(respond::respond(200, "application/json", stdx::serve::full(json)))
+    Ok(json)
 }

@@ -9,17 +9,50 @@ use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use super::{STOP_TIMEOUT, SYSTEMD, Service};
-use crate::machine::files;
+use super::{STOP_TIMEOUT, SYSTEMD, Service, systemctl};
+use crate::machine::files::{self, RUN_DIR};
 use crate::machine::static_pods::{self, Component};
+use crate::terminal;
 
 const FILE: &str = "/run/trireme/drill_fault.json";
+const LOCK_FILE: &str = "/run/trireme/drill_fault.lock";
 
 pub(crate) fn has_systemd() -> bool {
     Path::new(SYSTEMD).exists()
+}
+
+/// Ends any fault before an operator stops a service, which the fault's own end would start again.
+pub(super) async fn end_before_stop() {
+    match Injection::end(None).await {
+        Ok(true) => terminal::note("  ! ended the fault of a drill"),
+        Ok(false) => {}
+        Err(error) => terminal::note(format!("  ! fault of a drill not ended: {error:#}")),
+    }
+}
+
+/// Excludes other starts and ends: an end in the middle of a start would leave the rest of the fault for ever.
+fn lock() -> Result<File> {
+    std::fs::create_dir_all(RUN_DIR).context(RUN_DIR)?;
+    let file =
+        File::options().create(true).append(true).mode(0o600).open(LOCK_FILE).context(LOCK_FILE)?;
+    file.lock().context(LOCK_FILE)?;
+    Ok(file)
+}
+
+/// Starts a service unless it runs. Its unit stays as it is: an upgrade may have replaced this program meanwhile.
+fn resume(service: Service) -> Result<()> {
+    if service.is_static_pods() {
+        static_pods::start()
+    } else if has_systemd() {
+        systemctl(&["start", "--no-block", &service.unit()])
+    } else if service.is_running() {
+        Ok(())
+    } else {
+        service.start()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -81,6 +114,7 @@ impl Injection {
     }
 
     pub(crate) async fn start(&self, order: &Order) -> Result<()> {
+        let _lock = lock()?;
         files::write(Path::new(FILE), &serde_json::to_vec(self)?)?;
         match self.kind {
             FaultKind::Cut | FaultKind::OneWayCut => Ok(order.cut.start(order.fault.duration)?),
@@ -100,7 +134,7 @@ impl Injection {
         for service in
             services(self.role).rev().filter(|service| has_systemd() && !service.is_static_pods())
         {
-            service.stop().await?;
+            systemctl(&["stop", &service.unit()])?;
         }
         self.terminate().await
     }
@@ -121,13 +155,16 @@ impl Injection {
 
     /// Ends the fault of an order, or any; `false` if there is none.
     pub(crate) async fn end(order: Option<u32>) -> Result<bool> {
+        if !Self::exists() {
+            return Ok(false);
+        }
+        let _lock = lock()?;
         let file = match File::open(FILE) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
             file => file.context(FILE)?,
         };
-        file.lock().context(FILE)?;
         let this: Self = serde_json::from_reader(&file).context(FILE)?;
-        if file.metadata()?.nlink() == 0 || order.is_some_and(|order| order != this.order) {
+        if order.is_some_and(|order| order != this.order) {
             return Ok(false);
         }
         // The kernel ends a cut anyway, and the error may be the one that kept it from starting.
@@ -145,10 +182,8 @@ impl Injection {
             FaultKind::Kill | FaultKind::Restart => {
                 // A service in the middle of its stop counts as running.
                 let mut outcome = self.terminate().await;
-                for service in services(self.role)
-                    .filter(|service| service.is_static_pods() || !service.is_running())
-                {
-                    outcome = outcome.and(service.start());
+                for service in services(self.role) {
+                    outcome = outcome.and(resume(service));
                 }
                 outcome
             }

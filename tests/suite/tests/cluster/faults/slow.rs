@@ -90,10 +90,11 @@ async fn faults_take_effect_and_heal(target: &dyn Target, zone: &[&str]) -> Resu
     ];
     for (kind, role) in steps {
         until_whole(target).await;
-        let topology = until_topology(target, &format!("{role} has a holder"), |now| {
-            now.holder(role).is_some()
-        })
-        .await;
+        let topology =
+            until_topology(target, &format!("{role} has a holder for the {kind}"), |now| {
+                now.holder(role).is_some()
+            })
+            .await;
         let host = &topology.roles[&role];
         inject(target, &Fault { role: Some(role), ..fault(kind, &[host]) }).await?;
         until_moved(target, role, host).await;
@@ -104,7 +105,6 @@ async fn faults_take_effect_and_heal(target: &dyn Target, zone: &[&str]) -> Resu
             until_lost(target, zone).await;
         }
         target.heal().await?;
-        println!("{kind} of {role} and of {zone:?}");
     }
     until_whole(target).await;
     inject(target, &Fault { duration: Duration::from_secs(1), ..fault(Kill, zone) }).await?;
@@ -214,7 +214,7 @@ async fn assert_refused(master: &Machine, args: &str, body: &Fault, expected: &s
 }
 
 #[tokio::test]
-async fn faults_need_the_setting_a_permission_the_reservation_and_a_quorum() -> Result<()> {
+async fn faults_need_the_setting_and_a_permission_and_are_audited() -> Result<()> {
     require!(Containers, MACHINES);
     let lab = Lab::new("", "--no-node").await?;
     let (m1, target, kill) = (&lab.machines[0], lab.target()?, fault(Kill, &["m2"]));
@@ -267,7 +267,14 @@ async fn faults_need_the_setting_a_permission_the_reservation_and_a_quorum() -> 
         m1.run(r#"grep bob /tmp/audit.log | grep '"hosts":\["m2"\]'"#).await.is_ok()
     })
     .await;
-    target.acquire().await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn faults_come_one_at_a_time_and_never_cost_the_quorum() -> Result<()> {
+    require!(Containers, MACHINES);
+    let lab = Lab::new("--set drills=true", "--no-node").await?;
+    let (m1, target, kill) = (&lab.machines[0], lab.drill().await?, fault(Kill, &["m2"]));
     assert!(refusal(lab.target()?.acquire().await).contains("another drill"));
     assert!(
         refusal(target.inject(&Fault { duration: Duration::MAX, ..kill.clone() }).await)
@@ -284,8 +291,12 @@ async fn faults_need_the_setting_a_permission_the_reservation_and_a_quorum() -> 
             .await?
             .contains("ordered the fault freeze")
     );
-    lab.machines[2].run("trireme service stop").await?;
+    inject(&target, &fault(Kill, &["m3"])).await?;
     until_lost(&target, &["m3"]).await;
+    // The operator's stop outlasts the fault.
+    lab.machines[2].run("trireme service stop").await?;
+    until_topology(&target, "the fault has ended", |now| !now.has_fault).await;
+    assert!(lab.machines[2].run("! trireme service status 2>&1").await?.contains("not running"));
     assert!(refusal(target.inject(&kill).await).contains("would cost the quorum"));
     Ok(())
 }
@@ -299,7 +310,7 @@ async fn the_command_measures_a_cut_of_its_own_master_and_may_be_killed() -> Res
     until_whole(&target).await;
     m1.pipe("cat >/tmp/steps", "steps: [{fault: cut, target: host/m1, duration: 20s}]").await?;
     // Longer than a reservation lasts, so the drill has reached the other masters meanwhile.
-    println!("{}", m1.run(&format!("{drill} 2>&1 | tee /dev/stderr")).await?);
+    m1.run(&format!("{drill} >&2")).await?;
     until_whole(&target).await;
     m1.pipe("cat >/tmp/steps", "steps: [{fault: kill, target: host/m1, duration: 10m}]").await?;
     let pid = m1.run(&format!("{drill} >/var/log/trireme/drill.log 2>&1 & echo $!")).await?;
