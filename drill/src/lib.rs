@@ -25,7 +25,9 @@ pub mod report;
 pub mod scenario;
 pub mod target;
 mod timeline;
+mod traffic;
 
 pub use engine::{Drill, OnProgress, Plan, Progress};
 pub use error::Error;
 pub use options::{Api, Options};
+pub use traffic::Traffic;

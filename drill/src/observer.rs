@@ -1,15 +1,16 @@
 //! The probes and watches of a running drill, with the objects that they need.
 
-use crate::checks::{data::Journal, leaders, leaders::Terms, pods::PodLog};
+use crate::checks::{leaders, leaders::Terms, pods::PodLog};
 use crate::error::{Error, Result, retry};
-use crate::ledger::{Ledger, etcd::Keys, kubernetes::ConfigMaps};
+use crate::ledger::{etcd::Keys, kubernetes::ConfigMaps};
 use crate::masters::{Masters, client_at};
 use crate::namespace;
 use crate::options::{Api, Options};
-use crate::probes::{components, data::DataProbe, http, pods::ProbePods};
+use crate::probes::{components, http, pods::ProbePods};
 use crate::report::{CheckReport, Probe};
 use crate::target::Topology;
 use crate::timeline::Timeline;
+use crate::traffic::{Findings, Server, Traffic};
 use client::Kind;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
@@ -23,21 +24,17 @@ const MAX_PROBE_PODS: usize = 5;
 /// requests per second.
 const SLOW_FACTOR: u32 = 4;
 
-/// The ledger at a host, or at the common address.
-type Server = (Option<String>, Arc<dyn Ledger>);
-
 pub(crate) struct Observer {
     options: Options,
     pub timeline: Timeline,
     pub notes: Vec<String>,
     tasks: JoinSet<()>,
-    servers: Vec<Server>,
+    traffic: Traffic,
     /// Clients and own namespace, in Kubernetes.
     pub kubernetes: Option<(Masters, String)>,
     /// Own keys, in etcd.
     keys: Option<Keys>,
     ready_nodes: BTreeSet<String>,
-    journal: Arc<Mutex<Journal>>,
     terms: Arc<Mutex<Terms>>,
     pods: Arc<Mutex<PodLog>>,
 }
@@ -58,41 +55,27 @@ fn takes_containers(node: &Node) -> bool {
 
 impl Observer {
     pub(crate) fn new(options: Options) -> Self {
-        let (notes, tasks, servers, kubernetes, keys, ready_nodes, journal, terms, pods) =
-            Default::default();
         Self {
             options,
             timeline: Timeline::new(),
-            notes,
-            tasks,
-            servers,
-            kubernetes,
-            keys,
-            ready_nodes,
-            journal,
-            terms,
-            pods,
+            notes: Vec::new(),
+            tasks: JoinSet::new(),
+            traffic: Traffic::default(),
+            kubernetes: None,
+            keys: None,
+            ready_nodes: BTreeSet::new(),
+            terms: Arc::default(),
+            pods: Arc::default(),
         }
     }
 
     /// Starts all probes. [`stop`](Self::stop) must follow, also after an error or a cancellation.
     pub(crate) async fn start(&mut self, topology: &Topology) -> Result<()> {
-        match self.options.api.clone() {
+        let servers = match self.options.api.clone() {
             Api::Kubernetes(config) => self.start_kubernetes(&config, topology).await?,
             Api::Etcd(members) => self.start_etcd(members, topology).await?,
-        }
-        let name = |(host, _): &Server| host.clone().unwrap_or_else(|| "the address".to_owned());
-        self.journal.lock().servers = self.servers.iter().map(name).collect();
-        for (client, (host, ledger)) in self.servers.iter().cloned().enumerate() {
-            let track = |probe| self.timeline.track(probe, host.clone());
-            let (writes, watches) = match host.is_none() && client > 0 {
-                true => (track(Probe::Address), None),
-                false => (track(Probe::Writes), Some(track(Probe::Watches))),
-            };
-            let probe =
-                DataProbe { client, ledger, journal: self.journal.clone(), writes, watches };
-            self.tasks.spawn(probe.run(self.options.interval));
-        }
+        };
+        self.traffic = Traffic::start(servers, &self.timeline, self.options.interval);
         for url in &self.options.urls {
             let track = self.timeline.track(Probe::Url(url.to_string()), None);
             self.tasks.spawn(http::url(url.clone(), track, self.options.interval * SLOW_FACTOR));
@@ -108,25 +91,27 @@ impl Observer {
         &mut self,
         mut members: Vec<(String, Channel)>,
         topology: &Topology,
-    ) -> Result<()> {
+    ) -> Result<Vec<Server>> {
         members.retain(|(name, _)| {
             topology.voters().any(|host| host.name == *name && host.is_healthy)
         });
         let first = members.first().ok_or_else(|| Error::Refused("no member is healthy".into()))?;
         let own = self.keys.insert(Keys::grant(first.1.clone()).await?).clone();
+        let mut servers = Vec::<Server>::new();
         for (name, channel) in members {
             let keys = Keys { channel, lease: own.lease };
             self.tasks.spawn(keys.clone().keep_alive());
-            self.servers.push((Some(name), Arc::new(keys)));
+            servers.push((Some(name), Arc::new(keys)));
         }
-        retry("starting", || own.register()).await
+        retry("starting", || own.register()).await?;
+        Ok(servers)
     }
 
     async fn start_kubernetes(
         &mut self,
         config: &client::Config,
         topology: &Topology,
-    ) -> Result<()> {
+    ) -> Result<Vec<Server>> {
         let (masters, name) = self
             .kubernetes
             .insert((Masters::new(config, topology)?, namespace::new_name()))
@@ -145,8 +130,9 @@ impl Observer {
         {
             clients.push((None, client_at(config, address.as_str())?));
         }
+        let mut servers = Vec::<Server>::new();
         for (host, client) in clients {
-            self.servers.push((host, Arc::new(ConfigMaps { client, namespace: name.clone() })));
+            servers.push((host, Arc::new(ConfigMaps { client, namespace: name.clone() })));
         }
         self.start_watches(&masters).await?;
         self.start_pods(&masters, &name).await?;
@@ -164,7 +150,7 @@ impl Observer {
             let track = self.timeline.track(Probe::Controllers, None);
             self.tasks.spawn(components::controllers(masters, name, track, interval));
         }
-        Ok(())
+        Ok(servers)
     }
 
     async fn start_watches(&mut self, masters: &Masters) -> Result<()> {
@@ -234,17 +220,7 @@ impl Observer {
 
     /// Runs all checks on everything since the start.
     pub(crate) async fn check(&self) -> Result<Vec<CheckReport>> {
-        let journal = self.journal.lock().clone();
-        let mut reads = Vec::new();
-        for (_, ledger) in &self.servers {
-            reads.push(async { retry("reading the writes back", || ledger.entries()).await.ok() });
-        }
-        let entries = futures::future::join_all(reads).await;
-        if entries.iter().all(Option::is_none) {
-            return Err(Error::Failed(
-                "the drill's writes could not be read from any server".into(),
-            ));
-        }
+        let Findings { reports, forks } = self.traffic.check().await?;
         if let Some((masters, name)) = &self.kubernetes {
             let own = retry("reading the drill's namespace", || {
                 masters.client().get::<Namespace>("", name)
@@ -262,16 +238,9 @@ impl Observer {
                 self.pods.lock().doubt.get_or_insert(error.to_string());
             }
         }
-        let (terms, pods) = (self.terms.clone(), self.pods.lock().reports());
-        let evaluate = move || {
-            let forks = journal.forks();
-            let leaders = terms.lock().report(forks);
-            [journal.lost_writes(&entries), journal.stale_reads(), journal.watch_gaps(), leaders]
-                .into_iter()
-                .chain(pods)
-                .collect()
-        };
-        tokio::task::spawn_blocking(evaluate).await.map_err(|error| Error::failed(&error))
+        let leaders = self.terms.lock().report(forks);
+        let pods = self.pods.lock().reports();
+        Ok(reports.into_iter().chain([leaders]).chain(pods).collect())
     }
 
     /// Waits until the watch of Pods has delivered all changes up to now.
@@ -291,6 +260,7 @@ impl Observer {
 
     /// Stops the probes and deletes the drill's objects.
     pub(crate) async fn stop(&mut self) {
+        self.traffic.stop().await;
         self.tasks.shutdown().await;
         if let Some(keys) = &self.keys {
             keys.revoke().await;

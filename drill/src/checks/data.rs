@@ -31,7 +31,7 @@ impl Watched {
 
 impl Journal {
     /// Acknowledged writes, with their values and revisions.
-    fn writes(&self) -> impl Iterator<Item = (&Operation, u64, i64)> {
+    pub(crate) fn writes(&self) -> impl Iterator<Item = (&Operation, u64, i64)> {
         self.operations
             .iter()
             .filter_map(|one| Some((one, one.action.writes()?, one.outcome.revision()?)))

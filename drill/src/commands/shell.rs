@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 
 const FAULT_TIMEOUT_SECONDS: &str = "120";
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of a failed command's output that its error shows.
+/// Bytes at the end of a failed command's output that its error shows.
 const MAX_OUTPUT: usize = 1000;
 
 #[derive(Debug, Deserialize)]
@@ -66,7 +66,9 @@ impl Running {
             None => "was killed".to_owned(),
         };
         let mut bytes = [0; MAX_OUTPUT];
-        let length = self.output.read_at(&mut bytes, 0).unwrap_or(0);
+        let size = self.output.metadata().map_or(0, |metadata| metadata.len());
+        let length =
+            self.output.read_at(&mut bytes, size.saturating_sub(MAX_OUTPUT as u64)).unwrap_or(0);
         let output = String::from_utf8_lossy(&bytes[..length]);
         Err(format!("the {command} command for the {} {problem}: {}", self.name, output.trim()))
     }

@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result};
 use client::Client;
+use drill::Traffic;
 use drill::target::{FaultKind, Target};
-use harness::{Cluster, Options, Writer, until};
+use harness::{Cluster, Options, WAIT_TIMEOUT, Writer, until};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -21,6 +22,8 @@ const CUTS: usize = 20;
 const RECOVERY_DELAY: Duration = Duration::from_secs(3);
 /// Acknowledged writes required before and after a failure.
 const ENOUGH: usize = 50;
+/// Interval of the writes for a drill's checks; long, so that they don't disturb the measurement.
+const TRAFFIC_INTERVAL: Duration = Duration::from_millis(100);
 /// Leases of components with leader election.
 const ELECTED: [&str; 2] = ["kube-scheduler", "kube-controller-manager"];
 
@@ -37,6 +40,8 @@ struct Times {
 /// Runs the benchmark and prints its figures.
 pub(crate) async fn run() -> Result<()> {
     let mut cluster = Cluster::start(Options::simulated(2)).await?;
+    let clients = vec![("any master".to_owned(), cluster.client()?)];
+    let traffic = Traffic::in_namespace("traffic", clients, TRAFFIC_INTERVAL).await?;
     let mut times = Times::default();
     for round in 0..KILLS {
         kill(&cluster, round, &mut times).await?;
@@ -47,6 +52,7 @@ pub(crate) async fn run() -> Result<()> {
         let front = cluster.client_of_front()?;
         times.cut_behind_front.push(cut(&cluster, &format!("front-{round}"), front).await?);
     }
+    traffic.verify(WAIT_TIMEOUT).await?;
     let writes = "leader process killed -> next acknowledged write";
     figures::print(writes, &mut times.killed, "60 ms, p99 250 ms");
     let goal = "250 ms, never more than 500 ms";

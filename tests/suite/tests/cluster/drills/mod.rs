@@ -70,8 +70,10 @@ async fn a_drill_kills_the_leader_but_never_the_quorum() -> Result<()> {
 mod slow {
     use super::planted::{Bug, Proxies};
     use super::*;
+    use drill::{faults::Process, target::Target};
     use harness::{Load, Slot, repository_file, until};
     use http::Method;
+    use nix::sys::signal::Signal;
     use requirements::require;
     use serde_json::json;
 
@@ -90,6 +92,24 @@ mod slow {
         assert_eq!(column(&report["checks"], "status"), ["passed"; 6]);
         assert!(column(&report["timeline"], "probe").ends_with(&["services", "dns"]));
         Ok(())
+    }
+
+    #[tokio::test]
+    async fn ctrl_c_ends_the_fault_and_cleans_up() -> Result<()> {
+        let mut cluster = Cluster::isolated(Options::simulated(1).with_upstream_profile()).await?;
+        let mut running =
+            drill(&cluster, "{fault: freeze, target: host/master-2, duration: 10m}")?.spawn()?;
+        let target = cluster.target();
+        until("the fault begins", || async {
+            target.topology().await.is_ok_and(|now| now.has_fault)
+        })
+        .await;
+        let process = running.id().and_then(|id| Process::find(id.cast_signed()));
+        process.context("the drill has exited")?.signal(Signal::SIGINT)?;
+        assert_eq!(running.wait().await?.code(), Some(3));
+        assert!(namespaces(&cluster.client()?).await?.is_empty());
+        crate::faults::until_whole(&target).await;
+        cluster.stop().await
     }
 
     #[tokio::test]

@@ -27,7 +27,7 @@ async fn until_topology(
     until_some(name, || async { target.topology().await.ok().filter(&holds) }).await
 }
 
-async fn until_whole(target: &dyn Target) -> Topology {
+pub(crate) async fn until_whole(target: &dyn Target) -> Topology {
     until_topology(target, "all hosts are healthy", |now| {
         !now.has_fault && now.hosts.iter().all(|host| host.is_healthy)
     })
