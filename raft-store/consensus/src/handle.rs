@@ -115,8 +115,11 @@ impl Handle {
     /// Whether the cluster has a leader, as far as this member knows.
     ///
     /// If it leads itself, a majority must have answered it within `silence` and four round trips; otherwise another
-    /// leader may have been elected.
+    /// leader may have been elected. Another leader counts until its successor is overdue.
     pub fn has_leader(&self, silence: Duration) -> bool {
+        if self.components.leader_silence.is_successor_overdue() {
+            return false;
+        }
         let silence = silence + self.components.peers.links.round_trip() * 4;
         let metrics = self.components.replica.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -19,6 +19,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(60);
 const INVESTIGATION_DELAY: Duration = Duration::from_millis(100);
 /// Terms in a row without a leader that each lengthen the next election.
 const MAX_UNDECIDED_TERMS: u32 = 4;
+/// Election timeouts that a failover may take: one to notice a frozen leader, and two for split votes.
+const FAILOVER_TIMEOUTS: u32 = 3;
 
 /// Replaces leaders that are silent.
 pub(crate) struct SilentLeaderDetector {
@@ -71,6 +73,15 @@ impl SilentLeaderDetector {
         let Some(leader) = self.replica.leadership().leader else { return true };
         leader != self.replica.id
             && (!self.peers.is_connected(leader) || self.silent_leader() == Some(leader))
+    }
+
+    /// Whether the leader has been silent for longer than its replacement takes. Without a majority no pre-vote
+    /// succeeds, so the term stays and Raft names that leader for ever, also after a restart.
+    pub(crate) fn is_successor_overdue(&self) -> bool {
+        match self.silence() {
+            Some(silence) => silence.lasts > self.election_timeout() * FAILOVER_TIMEOUTS,
+            None => self.replica.leadership().leader.is_some() && self.has_lost_leader(),
+        }
     }
 
     fn silent_leader(&self) -> Option<u64> {

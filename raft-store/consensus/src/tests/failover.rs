@@ -44,6 +44,24 @@ async fn a_killed_leader_is_replaced_without_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_has_no_leader_while_the_majority_is_gone() {
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let (survivor, other) = (cluster.others(leader)[0], cluster.others(leader)[1]);
+    let has_leader =
+        |cluster: &Cluster| cluster.handle(survivor).has_leader(Duration::from_millis(500));
+    cluster.propose_until_done(survivor, "a").await;
+    cluster.kill(other).await;
+    cluster.kill(leader).await;
+    wait_until("the leader is missed", || !has_leader(&cluster)).await;
+    cluster.kill(survivor).await;
+    cluster.restart(survivor).await;
+    wait_until("the leader is missed after a restart", || !has_leader(&cluster)).await;
+    cluster.restart(other).await;
+    wait_until("there is a leader again", || has_leader(&cluster)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_death_of_a_member_is_reported() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
