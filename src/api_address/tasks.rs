@@ -36,15 +36,25 @@ pub(crate) fn start(master: Master, server: &server::Server) -> Handle {
     let stopped = stop.clone();
     let task = async move {
         let (sender, addresses) = watch::channel(None);
-        let saved = stored::load(stdx::file::parent(&master.cert_dir)).virtual_address();
+        let saved = stored::load(stdx::file::parent(&master.cert_dir));
+        server::set_upstream_metrics(saved.has_upstream_metrics());
         let settings = stored::follow(&master.client, &stopped);
         tokio::join!(
             stopped.guard(cluster_info::keep(&master.client, settings.clone())),
-            stopped.guard(keep_names(&master, own, &sender, settings)),
-            keep_address(&master, saved, addresses, &stopped),
+            stopped.guard(keep_names(&master, own, &sender, settings.clone())),
+            stopped.guard(keep_metrics(settings)),
+            keep_address(&master, saved.virtual_address(), addresses, &stopped),
         );
     };
     Handle(Some((stop, stdx::task::spawn("api-address", Box::pin(task)))))
+}
+
+async fn keep_metrics(mut settings: watch::Receiver<Option<Values>>) {
+    while settings.changed().await.is_ok() {
+        if let Some(values) = &*settings.borrow_and_update() {
+            server::set_upstream_metrics(values.has_upstream_metrics());
+        }
+    }
 }
 
 /// Applies the settings to the certificates, and passes the virtual address on once they have it. The master's copy

@@ -114,7 +114,7 @@ impl Settings {
 
     /// Stores the settings in the cluster for machines that join.
     pub(crate) async fn publish(&self, client: &Client) -> Result<()> {
-        self.changeable.write(client).await?;
+        self.changeable.clone().for_new_cluster().write(client).await?;
         if let Some(pool) = &self.load_balancer_pool {
             match client.create(&cloud::metal::config_map(pool)).await {
                 Err(error) if error.is_already_exists() => {}

@@ -14,7 +14,7 @@ use stdx::Shutdown;
 use tokio::sync::watch;
 
 use super::names::{self, Endpoint};
-use super::table::{self, API_ADDRESS, ENDPOINT, SETTINGS, TLS_SAN};
+use super::table::{self, API_ADDRESS, ENDPOINT, SETTINGS, TLS_SAN, UPSTREAM_METRICS};
 use crate::machine::ports::API_PORT;
 use crate::watched::Watched;
 
@@ -41,6 +41,16 @@ impl Values {
         let changes: Vec<_> =
             self.0.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
         if changes.is_empty() { Ok(()) } else { change(client, &changes).await }
+    }
+
+    /// Adds the values that can't be defaults, because an upgrade must not bring them.
+    pub(crate) fn for_new_cluster(mut self) -> Self {
+        self.0.entry(UPSTREAM_METRICS.into()).or_insert_with(|| "true".into());
+        self
+    }
+
+    pub(crate) fn has_upstream_metrics(&self) -> bool {
+        self.get(UPSTREAM_METRICS) == "true"
     }
 
     /// Errors of the invalid values.

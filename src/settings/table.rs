@@ -8,6 +8,7 @@ use crate::backup::settings as backups;
 pub(crate) const API_ADDRESS: &str = "api-address";
 pub(crate) const ENDPOINT: &str = "control-plane-endpoint";
 pub(crate) const TLS_SAN: &str = "tls-san";
+pub(crate) const UPSTREAM_METRICS: &str = "upstream-metrics";
 const MAX_VALUE_BYTES: usize = 8192;
 
 pub(crate) struct Setting {
@@ -59,6 +60,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
         name: "drills",
         default: "false",
         help: "whether `trireme drill` may kill, freeze and cut off installed machines",
+        check: |text| Ok(text.parse::<bool>().map(drop)?),
+    },
+    Setting {
+        name: UPSTREAM_METRICS,
+        default: "false",
+        help: "whether request metrics have upstream's labels, not those of 0.1.0; new clusters set it",
         check: |text| Ok(text.parse::<bool>().map(drop)?),
     },
 ];

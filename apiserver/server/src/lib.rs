@@ -70,6 +70,7 @@ use api::fields;
 pub use config::Config;
 pub use error::Error;
 pub use kinds::core::config_map::check_config_map;
+pub use metrics::set_upstream_metrics;
 pub use server::Server;
 
 #[cfg(test)]

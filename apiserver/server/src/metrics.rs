@@ -1,8 +1,12 @@
 //! Request metrics, with the names and labels of upstream's `endpoints/metrics`.
+//!
+//! Version 0.1.0 has fewer labels, and verbs such as `CREATE` where upstream has `POST`. Counting a request under both
+//! would falsify every sum, so a process keeps those series until [`set_upstream_metrics`].
 
 use http::request::Parts;
 use http::{Response, StatusCode, header};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stdx::metrics::{HistogramVec, IntCounterVec, IntGauge, counters, gauges, histograms};
 use stdx::serve::Body;
@@ -19,10 +23,34 @@ const SLI_BUCKETS: [f64; 10] = [0.05, 0.1, 0.2, 0.4, 1.0, 2.0, 5.0, 10.0, 30.0, 
 /// Methods that are values of the label `verb`; others are counted as `OTHER`.
 const METHODS: [&str; 9] =
     ["GET", "PUT", "POST", "PATCH", "DELETE", "CONNECT", "HEAD", "OPTIONS", "TRACE"];
+/// Further values of the label `verb` in 0.1.0.
+const API_VERBS: [&str; 6] = ["CREATE", "UPDATE", "LIST", "WATCH", "DELETECOLLECTION", "PROXY"];
 /// Paths that are values of the label `subresource`.
 const PATHS: [&str; 4] = ["/healthz", "/livez", "/readyz", "/version"];
 /// Families of the scheduler and the controllers, which have ports of their own.
 const OTHER_COMPONENTS: [&str; 3] = ["scheduler_", "workqueue_", "leader_election_"];
+
+static IS_UPSTREAM: AtomicBool = AtomicBool::new(false);
+
+/// Chooses upstream's labels of `apiserver_request_*` and its content of `/metrics/slis`, or those of version 0.1.0,
+/// for all servers of this process. A change drops the series with the other labels.
+pub fn set_upstream_metrics(is_wanted: bool) {
+    if IS_UPSTREAM.swap(is_wanted, Ordering::Relaxed) != is_wanted {
+        SHARED.requests.reset();
+        SHARED.terminations.reset();
+        SHARED.durations.reset();
+        SHARED.sli_durations.reset();
+    }
+}
+
+fn is_upstream() -> bool {
+    IS_UPSTREAM.load(Ordering::Relaxed)
+}
+
+/// Text of `/metrics/slis`. kube-prometheus scrapes both paths with the same labels, so upstream's repeats nothing.
+pub(crate) fn encode_slis(health_checks: String) -> String {
+    if is_upstream() { health_checks } else { encode() + &health_checks }
+}
 
 /// Text of `/metrics`.
 pub(crate) fn encode() -> String {
@@ -61,6 +89,17 @@ pub(crate) struct Labels {
 impl Labels {
     /// Labels of a request; an unknown kind has only the verb.
     pub(crate) fn new(head: &Parts, info: &RequestInfo, kinds: &Kinds) -> Self {
+        let all = Self::upstream(head, info, kinds);
+        if is_upstream() {
+            return all;
+        }
+        let is_verb = |verb: &&str| verb.eq_ignore_ascii_case(info.verb_name());
+        let verb = API_VERBS.into_iter().chain(METHODS).find(is_verb).unwrap_or("OTHER");
+        // To Prometheus, an empty label is none.
+        Self { verb, subresource: "", scope: "", component: "", dry_run: "", ..all }
+    }
+
+    fn upstream(head: &Parts, info: &RequestInfo, kinds: &Kinds) -> Self {
         let verb = verb(head, info);
         let Some(kind) = kinds.get(&info.group, &info.version, &info.resource) else {
             let subresource = PATHS.into_iter().find(|path| *path == info.path).unwrap_or_default();
@@ -204,12 +243,15 @@ impl Metrics {
         let Labels { verb, group, version, resource, subresource, scope, component, dry_run } =
             *labels;
         let status = response.status();
-        // Clients without permissions must not fill the memory with histograms.
-        if verb != "WATCH" && !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        // With upstream's many labels, clients without permissions could fill the memory with histograms.
+        let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+        if verb != "WATCH" && !(is_denied && is_upstream()) {
             let all @ [without_dry_run @ .., _] =
                 &[verb, group, version, resource, subresource, scope, component, dry_run];
             self.durations.with_label_values(all).observe(took.as_secs_f64());
-            self.sli_durations.with_label_values(without_dry_run).observe(took.as_secs_f64());
+            if is_upstream() {
+                self.sli_durations.with_label_values(without_dry_run).observe(took.as_secs_f64());
+            }
         }
         let all @ [without_dry_run @ .., _] = &[
             verb,
@@ -239,7 +281,7 @@ mod tests {
         let labels = |method: &str, path: &str| {
             let (head, ()) = http::Request::builder().method(method).body(()).unwrap().into_parts();
             let Labels { verb, group, version, resource, subresource, .. } =
-                Labels::new(&head, &RequestInfo::parse(&head.method, path, None), &kinds);
+                Labels::upstream(&head, &RequestInfo::parse(&head.method, path, None), &kinds);
             [verb, group, version, resource, subresource]
         };
         let deployments = "/apis/apps/v1/namespaces/a/deployments";

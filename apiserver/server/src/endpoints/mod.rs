@@ -41,7 +41,9 @@ pub(crate) async fn serve(
         [""] if path == "/" => request.root(),
         ["version"] => request.version(),
         ["metrics"] => metrics(crate::metrics::encode()),
-        ["metrics", "slis"] => metrics(health::as_metrics(&request.server).await),
+        ["metrics", "slis"] => {
+            metrics(crate::metrics::encode_slis(health::as_metrics(&request.server).await))
+        }
         ["revisions"] => request
             .only_get()
             .unwrap_or_else(|| request.json(&request.server.revision_times.encode())),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use client::{Client, Tls};
-use harness::Cluster;
+use harness::{Cluster, Options};
 use http::Method;
 use requirements::require;
 use serde_json::json;
@@ -82,4 +82,28 @@ async fn each_component_of_a_master_shows_its_own_metrics_to_authorized_clients(
         assert_eq!(get(&cluster, port, "/healthz", Anonymous).await?.as_deref(), Ok("ok"));
     }
     cluster.release().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_without_the_setting_keeps_the_released_request_metrics() -> Result<()> {
+    let mut cluster = Cluster::start(Options { masters: 1, ..Options::simulated(0) }).await?;
+    let client = Client::from_kubeconfig(cluster.dir().join("kubeconfig"))?;
+    assert!(!client.text("/metrics/slis").await?.contains("apiserver_request_total"));
+    cluster.trireme(&["settings", "unset", "upstream-metrics"]).await?;
+    until("/metrics/slis has all metrics", || async {
+        client
+            .text("/metrics/slis")
+            .await
+            .is_ok_and(|text| text.contains("apiserver_request_total"))
+    })
+    .await;
+    let path = "/api/v1/namespaces/default/limitranges";
+    client.request(Method::POST, path, Some(&json!({"metadata": {"name": "a"}}))).await?;
+    let text = client.text("/metrics").await?;
+    let created: Vec<&str> =
+        text.lines().filter(|line| line.contains(r#""limitranges",code="201""#)).collect();
+    let released = r#"verb="CREATE",group="",version="v1",resource="limitranges",code="201""#;
+    let empty = r#"subresource="",scope="",component="",dry_run="""#;
+    assert_eq!(created, [format!("apiserver_request_total{{{released},{empty}}} 1")]);
+    cluster.stop().await
 }
