@@ -21,8 +21,6 @@ use crate::machine::static_pods::Component;
 use crate::store::serve_store;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Operations of a transaction that the store allows at least: a gang is bound in one.
-const MIN_TXN_OPS: usize = 1024;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PodFlags {
@@ -62,7 +60,8 @@ fn member_config(args: &Args) -> Result<store::Config> {
     let mut flags = args.store.clone().with_certificates(&args.api.cert_dir);
     flags.feature_gates = feature_gates::check(&flags.feature_gates, true)?;
     let mut config = store_config(&flags, COMPACTION_INTERVAL)?;
-    config.max_txn_ops = config.max_txn_ops.max(MIN_TXN_OPS);
+    // The API server binds a gang in one transaction.
+    config.bulk_txns = true;
     Ok(config)
 }
 

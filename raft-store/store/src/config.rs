@@ -78,6 +78,8 @@ pub struct Config {
     pub max_request_bytes: usize,
     /// Limit of operations in a transaction.
     pub max_txn_ops: usize,
+    /// Whether all transactions that write have the limits of [`Handle::bulk_txn`](crate::Handle::bulk_txn).
+    pub bulk_txns: bool,
     /// Interval of progress notifications on idle watches.
     pub progress_interval: Duration,
     /// Memory for recent events, from which watches catch up.
@@ -160,6 +162,7 @@ impl Config {
             quota_bytes: 0,
             max_request_bytes: DEFAULT_MAX_REQUEST_BYTES,
             max_txn_ops: DEFAULT_MAX_TXN_OPS,
+            bulk_txns: false,
             progress_interval: DEFAULT_PROGRESS_INTERVAL,
             ring_bytes: DEFAULT_RING_BYTES,
             cache_bytes: DEFAULT_CACHE_BYTES,

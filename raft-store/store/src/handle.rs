@@ -118,7 +118,7 @@ impl Handle {
     }
 
     /// Runs a writing transaction of up to 24 MiB, with any number of operations. The configured size limit applies to
-    /// each operation. Network clients can't call this.
+    /// each operation. Network clients get this only with [`Config::bulk_txns`](crate::Config::bulk_txns).
     pub async fn bulk_txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         validation::check_txn(&request, Limits { txn_ops: usize::MAX })?;
         let sizes = request.success.iter().chain(&request.failure).map(prost::Message::encoded_len);
@@ -142,6 +142,9 @@ impl Handle {
         &self,
         request: TxnRequest,
     ) -> Result<(TxnResponse, MemoryReservation), Error> {
+        if self.inner.config.bulk_txns && !validation::is_read_only(&request) {
+            return Ok((Box::pin(self.bulk_txn(request)).await?, MemoryReservation::unlimited()));
+        }
         let limits = Limits { txn_ops: self.inner.config.max_txn_ops };
         validation::check_txn(&request, limits)?;
         let (mut response, memory) = if validation::is_read_only(&request) {

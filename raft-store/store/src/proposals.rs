@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Size limit of a bulk transaction; below that of a log entry.
-const MAX_BULK_BYTES: usize = 24 << 20;
+pub(crate) const MAX_BULK_BYTES: usize = 24 << 20;
 
 /// Error for a result that doesn't match its request: a broken invariant.
 pub(crate) fn mismatched_result() -> Error {

@@ -34,7 +34,7 @@ use stdx::serve::PeerInfo;
 use tonic::{Request, Status, body::Body, server::NamedService};
 use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
-use crate::{Error, Handle, auth::Caller};
+use crate::{Error, Handle, auth::Caller, proposals::MAX_BULK_BYTES};
 
 /// Bytes that a message may have besides the largest request.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 << 10;
@@ -49,9 +49,10 @@ pub(crate) const GATEWAY_FIELD: &str = "grpcgateway-accept";
 
 pub(crate) fn routes(handle: &Handle) -> Result<Arc<Routes>, Error> {
     let limit = handle.inner.config.max_request_bytes + MESSAGE_OVERHEAD_BYTES;
+    let kv_limit = if handle.inner.config.bulk_txns { limit.max(MAX_BULK_BYTES) } else { limit };
     let service = Service { handle: handle.clone() };
     let mut routes = Routes { service: service.clone(), by_name: HashMap::new() };
-    routes.add(KvServer::new(service.clone()).max_decoding_message_size(limit));
+    routes.add(KvServer::new(service.clone()).max_decoding_message_size(kv_limit));
     routes.add(LeaseServer::new(service.clone()).max_decoding_message_size(limit));
     routes.add(WatchServer::new(service.clone()).max_decoding_message_size(limit));
     routes.add(ClusterServer::new(service.clone()).max_decoding_message_size(limit));
