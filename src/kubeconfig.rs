@@ -7,11 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use client::kubeconfig::Contents;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use stdx::pki::{Authority, CertSpec};
 
-use crate::machine::health;
 use crate::settings::{names::Endpoint, stored};
 use crate::{target_cluster, terminal};
+
+/// Time after which the master's copy of the settings is used.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Print a kubeconfig with a new client certificate, for use on another machine.
 #[derive(Debug, clap::Args)]
@@ -63,7 +66,7 @@ async fn servers(
     given: Option<Endpoint>,
 ) -> Result<Vec<url::Url>> {
     let client = client::Client::from_kubeconfig(&target.kubeconfig)?;
-    let settings = match tokio::time::timeout(health::TIMEOUT, stored::read(&client)).await {
+    let settings = match tokio::time::timeout(SETTINGS_TIMEOUT, stored::read(&client)).await {
         Ok(Ok(settings)) => settings,
         _ => stored::load(stdx::file::parent(&target.kubeconfig)),
     };

@@ -46,6 +46,7 @@ mod storage;
 mod testing;
 
 pub use addons::{CLOUD_USER, addon_names, dns_address, metrics::METRICS_NODE_LABEL};
+pub use apps::daemonset::placement::daemon_may_stay;
 pub use certificates::{node_recovery, serving_names};
 pub use config::{Autoscaling, Config, EvictionLimits, Profile, Signing};
 pub use error::Error;

@@ -23,5 +23,7 @@ scrape_configs:
     scheme: https
     tls_config: {ca_file: ca.crt}
     authorization: {credentials_file: token}
-    static_configs: [{targets: ["192.0.2.1:10250", "192.0.2.2:10250", "192.0.2.3:10250"]}]
+    static_configs:
+      - targets: &nodes ["192.0.2.1:10250", "192.0.2.2:10250", "192.0.2.3:10250"]
+      - {targets: *nodes, labels: {__metrics_path__: /metrics/cadvisor}}
     relabel_configs: [{source_labels: [__metrics_path__], target_label: metrics_path}]

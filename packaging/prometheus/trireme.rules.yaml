@@ -4,7 +4,7 @@ groups:
   - name: trireme-quorum
     rules:
       - alert: TriremeQuorumLost
-        # A follower may still name its dead leader, so only the leader itself or a majority proves a quorum.
+        # A follower may hear a leader without a majority, so only the leader itself or a majority proves a quorum.
         expr: >-
           count by (cluster, job) (up{job=~".*etcd.*"})
           unless count by (cluster, job) (etcd_server_has_leader == 1 and etcd_server_is_leader == 1)

@@ -110,15 +110,27 @@ fn follow() -> Result<()> {
     let is_gone =
         |ip: &IpAddr| !address::is_own(*ip) && subnets.iter().all(|own| own.addr() != *ip);
     for old in rewrite::configured(None).into_iter().filter(is_gone) {
+        let source = address::source_address(Some(old));
+        // The master has not moved: it advertises the address of a load balancer, or one behind NAT.
+        if source.is_some() && source == peer_address() {
+            continue;
+        }
         let is_beside =
             |new: &IpAddr| subnets.iter().any(|own| own.addr() == *new && own.contains(&old));
-        let new = address::source_address(Some(old)).filter(is_beside).with_context(|| {
+        let new = source.filter(is_beside).with_context(|| {
             format!("{old} is gone; if this machine has moved to another network, run: trireme set-address")
         })?;
         rewrite::replace(old, new)?;
         tracing::warn!(%old, %new, "address of this machine changed, restarting its services");
     }
     Ok(())
+}
+
+/// Address of this master's member in the config file.
+fn peer_address() -> Option<IpAddr> {
+    let flags = files::read_flags("server").ok()?;
+    let peer_url = url::Url::parse(store_files::peer_url(&flags).ok()?).ok()?;
+    peer_url.host_str()?.trim_matches(['[', ']']).parse().ok()
 }
 
 /// Addresses of all interfaces, with their prefix lengths.

@@ -4,7 +4,7 @@
 //! that gets an untolerated `NoSchedule` taint keeps its Pod, one with an untolerated `NoExecute`
 //! taint loses it.
 
-mod placement;
+pub(crate) mod placement;
 mod plan;
 
 use super::{

@@ -61,6 +61,11 @@ pub(crate) fn placement(set: &DaemonSet, on: &Node) -> Placement {
     }
 }
 
+/// Whether a Pod of the DaemonSet may stay on a node.
+pub fn daemon_may_stay(set: &DaemonSet, on: &Node) -> bool {
+    placement(set, on) != Placement::Never
+}
+
 /// Whether node selector and required node affinity accept a node.
 fn matches(spec: &PodSpec, on: &Node) -> bool {
     let required = spec.affinity.as_ref().and_then(|one| one.node_affinity.as_ref());

@@ -7,6 +7,7 @@ use harness::site::{Machine, Site};
 use requirements::require;
 use serde_json::{Value, json};
 use suite::machines::{MACHINES, form_cluster, install, kubectl, run_pod, until_healthy};
+use suite::namespace::DEMO_IMAGE;
 use suite::wait::until;
 
 const APPLY: &str = "kubectl --kubeconfig /var/lib/trireme/admin.conf apply -f -";
@@ -57,9 +58,23 @@ async fn until_firing(monitor: &Machine, alerts: &[&str]) {
     }
 }
 
+async fn run_pod_with_limit_and_claim(master: &Machine) -> Result<()> {
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "limited"},
+        "spec": {"nodeSelector": {"kubernetes.io/hostname": master.name},
+            "containers": [{"name": "limited", "image": DEMO_IMAGE, "imagePullPolicy": "Never",
+                "command": ["sleep", "10000"], "resources": {"limits": {"cpu": "100m"}},
+                "volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    master.pipe(APPLY, &format!("{claim}{pod}")).await?;
+    kubectl(master, "wait pod limited --for=condition=Ready --timeout=60s").await.map(drop)
+}
+
 /// Causes the events without which some series don't exist, and looks for all series.
 async fn check_upstream_series(monitor: &Machine, master: &Machine) -> Result<()> {
     run_pod(master, master).await?;
+    run_pod_with_limit_and_claim(master).await?;
     kubectl(master, "get nodes,pods").await?;
     let hasty = "get --raw '/api/v1/namespaces/default/pods/web/log?timeout=1ns'";
     until("a request times out", || async { kubectl(master, hasty).await.is_err() }).await;
@@ -99,7 +114,7 @@ async fn upstream_alerts_find_their_series_and_the_shipped_ones_fire() -> Result
         master.run("trireme backup create").await?;
     }
     start_prometheus(&monitor, &m1).await?;
-    until_found(&monitor, "sum(up) == 15").await;
+    until_found(&monitor, "sum(up) == 18").await;
     check_upstream_series(&monitor, &m1).await?;
     until_found(&monitor, "absent(ALERTS)").await;
 
@@ -123,11 +138,19 @@ async fn upstream_alerts_find_their_series_and_the_shipped_ones_fire() -> Result
     m1.run("mount -t tmpfs -o ro none /var/lib/trireme/backups; trireme settings set backup-interval=10s").await?;
     until_firing(&monitor, &["BackupFailed", "BackupOverdue"]).await;
 
+    lose_quorum(&monitor, [&m1, &m2, &m3]).await
+}
+
+/// Kills two masters, and leaves a follower.
+async fn lose_quorum(monitor: &Machine, [m1, m2, m3]: [&Machine; 3]) -> Result<()> {
     m3.kill()?;
-    until_firing(&monitor, &["MasterDown", "QuorumAtRisk"]).await;
-    until_found(&monitor, r#"absent(ALERTS{alertname="TriremeQuorumLost"})"#).await;
-    m2.kill()?;
-    until_firing(&monitor, &["QuorumLost"]).await;
+    until_firing(monitor, &["MasterDown", "QuorumAtRisk"]).await;
+    until_found(monitor, r#"absent(ALERTS{alertname="TriremeQuorumLost"})"#).await;
+    let metrics = monitor.run(&format!("curl -sS http://{}:2381/metrics", m1.ip)).await?;
+    let leader = if metrics.contains("etcd_server_is_leader 1") { m1 } else { m2 };
+    leader.kill()?;
+    until_firing(monitor, &["QuorumLost"]).await;
+    until_found(monitor, "max(etcd_server_has_leader) == 0").await;
     Ok(())
 }
 
