@@ -4,7 +4,8 @@
 //! the same revision. Watchers share encoded events ([`SharedEvents`]).
 //!
 //! The bindings of a gang share a revision, and a client that resumes there may have received only some of them. So
-//! the events of that revision are sent again, if the watch selects more than one.
+//! the events of that revision are sent again, if the watch selects more than one. A bookmark of a later revision
+//! follows them soon, from which a client resumes without repetitions.
 
 mod encode;
 
@@ -29,6 +30,8 @@ use crate::storage::{self, Batch, Event, Watch, keys, pages::Pages};
 
 /// Interval of bookmarks.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
+/// Their interval while the client's revision is one of several events.
+const EARLY_BOOKMARK_INTERVAL: Duration = Duration::from_millis(250);
 /// Initial objects per read from the store.
 const CHUNK: usize = 100;
 /// Size from which a frame is sent.
@@ -169,6 +172,8 @@ struct Session {
     seen: i64,
     /// Last revision that was sent to the client.
     told: i64,
+    /// Last revision of which several events were sent.
+    ambiguous: Option<i64>,
     pending: VecDeque<Event>,
     bookmark_at: Instant,
     ends_at: Instant,
@@ -203,6 +208,7 @@ impl Session {
             since: 0,
             seen: 0,
             told: 0,
+            ambiguous: None,
             pending: VecDeque::new(),
             bookmark_at: now + BOOKMARK_INTERVAL,
             ends_at: now + Duration::from_secs(seconds),
@@ -292,6 +298,9 @@ impl Session {
         let mut frame = BytesMut::new();
         while let Some(event) = self.pending.pop_front() {
             let Some((kind, value)) = self.classify(&event) else { continue };
+            if self.told == event.revision {
+                self.ambiguous = Some(event.revision);
+            }
             self.told = event.revision;
             let bytes = self.encoder.shared(kind, &event, &value);
             match single.take() {
@@ -343,11 +352,16 @@ impl Session {
     }
 
     /// Removes the events of the start revision, unless the client may lack one.
-    fn drop_known(&self, events: &mut Vec<Event>) {
+    fn drop_known(&self, events: &mut Vec<Event>) -> Result<(), Status> {
         let known = events.partition_point(|event| event.revision <= self.since);
+        // At the compacted revision, events lack the previous state, which tells whether a Pod has left the selection.
+        if known > 1 && events[0].previous.is_none() && !self.predicate.all() {
+            return Err(expired(self.since));
+        }
         if events[..known].iter().filter_map(|event| self.classify(event)).nth(1).is_none() {
             events.drain(..known);
         }
+        Ok(())
     }
 
     /// Waits for events, the next bookmark or the end of the watch.
@@ -356,16 +370,19 @@ impl Session {
             self.over = true;
             return None;
         };
+        if self.bookmarks && self.ambiguous == Some(self.told) {
+            self.bookmark_at = self.bookmark_at.min(Instant::now() + EARLY_BOOKMARK_INTERVAL);
+        }
         tokio::select! {
             biased;
             batch = watch.next() => match batch {
                 Some(Batch::Events { revision, mut events }) => {
-                    if let Err(status) = Box::pin(convert(&self.kind, &mut events)).await {
+                    let converted = Box::pin(convert(&self.kind, &mut events)).await;
+                    if let Err(status) = converted.and_then(|()| self.drop_known(&mut events)) {
                         self.failure = Some(Box::new(status));
                         return None;
                     }
                     self.seen = self.seen.max(revision);
-                    self.drop_known(&mut events);
                     self.pending = events.into();
                     None
                 }
