@@ -96,8 +96,7 @@ pub(super) async fn process(ctx: &Ctx, graph: &Graph, item: &Item) -> Result<Nex
     if has_living_owners(graph, item) {
         return Ok(Next::Done);
     }
-    let live = ctx.client.request_as::<Partial>(Method::GET, &item.path(), None).await;
-    let Some(object) = live.ignore_not_found("get an object")? else {
+    let Some(object) = read(ctx, &item.path()).await.context("get an object")? else {
         return Ok(Next::Also(former_dependents(graph, item)));
     };
     if object.metadata.uid.as_deref() != Some(&item.uid) {
@@ -166,6 +165,21 @@ fn has_living_owners(graph: &Graph, item: &Item) -> bool {
         && object.metadata.owner_references.iter().flatten().all(exists)
 }
 
+/// Reads an object from the API server; `None` if it doesn't exist.
+async fn read(ctx: &Ctx, path: &str) -> Result<Option<Partial>, client::Error> {
+    match ctx.client.request_as(Method::GET, path, None).await {
+        Err(error) if proves_absence(path, &error) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// During an upgrade, an older master responds with 404 for all PodGroups and Workloads, but names no object.
+fn proves_absence(path: &str, error: &client::Error) -> bool {
+    let details = error.status().and_then(|status| status.details.as_ref());
+    let names_object = details.is_some_and(|details| !details.name.is_empty());
+    error.is_not_found() && (names_object || !path.starts_with("/apis/scheduling.k8s.io/"))
+}
+
 /// Dependents that the caches contain for a deleted object.
 fn former_dependents(graph: &Graph, item: &Item) -> Vec<Item> {
     graph.remember_absent(&item.uid);
@@ -202,16 +216,8 @@ async fn state(
     if graph.is_absent(&owner.uid) {
         return Ok(Some(State::Absent));
     }
-    let path = resource.object(&namespace, &owner.name);
-    let live = ctx.client.request_as::<Partial>(Method::GET, &path, None).await;
-    // An older master responds with 404 for all PodGroups and Workloads, but then doesn't name the object.
-    let details = live.as_ref().err().and_then(|error| error.status()?.details.as_ref());
-    let live = match resource.group == "scheduling.k8s.io"
-        && details.is_none_or(|details| details.name.is_empty())
-    {
-        true => Some(live.context("get an owner")?),
-        false => live.ignore_not_found("get an owner")?,
-    };
+    let live =
+        read(ctx, &resource.object(&namespace, &owner.name)).await.context("get an owner")?;
     if let Some(state) = live.as_ref().and_then(found) {
         return Ok(Some(state));
     }
@@ -363,6 +369,20 @@ mod tests {
         let owners: Vec<(String, State)> =
             states.iter().enumerate().map(|(i, state)| (format!("u{i}"), *state)).collect();
         decide(&owners, &object(json!({"metadata": over})), dependents)
+    }
+
+    #[test]
+    fn a_master_that_lacks_pod_groups_proves_no_absence() {
+        let path = "/apis/scheduling.k8s.io/v1beta1/namespaces/ns/podgroups/g";
+        let unserved = client::Error::refused(
+            404,
+            "NotFound",
+            "the server could not find the requested resource",
+        );
+        assert!(!proves_absence(path, &unserved));
+        assert!(proves_absence("/apis/example.com/v1/removed/g", &unserved));
+        let missing = api::status::Status::not_found("scheduling.k8s.io", "podgroups", "g");
+        assert!(proves_absence(path, &client::Error::Status(Box::new(missing))));
     }
 
     #[test]

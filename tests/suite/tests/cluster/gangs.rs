@@ -141,6 +141,61 @@ async fn a_watch_that_ends_inside_a_gang_loses_none_of_its_bindings() -> Result<
     cluster.release().await
 }
 
+#[tokio::test]
+async fn a_bookmark_takes_a_watch_past_the_revision_of_a_gang() -> Result<()> {
+    require!(DEV);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("gang-bookmark").await?;
+    let seen = unscheduled_gang(&ns).await?;
+    // The bindings are the last events of this selection.
+    let unbound = Selection {
+        namespace: ns.name.clone(),
+        fields: "spec.nodeName=".into(),
+        ..Selection::default()
+    };
+    let version = ns.get_pod("b").await?["metadata"]["resourceVersion"]
+        .as_str()
+        .context("a version")?
+        .to_owned();
+    let mut events = ns.client.watch::<Pod>(&unbound, &Start::After(version)).await?;
+    bind(&ns, &ns.client, "", &seen, &["a", "b"]).await?;
+    let mut bindings = 0;
+    let revision = loop {
+        match events.next().await.context("the watch ended")?? {
+            Event::Deleted(_) => bindings += 1,
+            Event::Bookmark { revision, .. } if bindings == 2 => break revision,
+            _ => {}
+        }
+    };
+    ns.pod("next", member("absent")).await?;
+    let mut resumed = ns.client.watch::<Pod>(&unbound, &Start::After(revision)).await?;
+    assert!(matches!(resumed.next().await, Some(Ok(Event::Added(_)))));
+    cluster.release().await
+}
+
+#[tokio::test]
+async fn the_dependent_of_a_missing_pod_group_is_collected() -> Result<()> {
+    require!(DEV);
+    let cluster = CLUSTER.acquire().await?;
+    let ns = cluster.namespace("gang-owner").await?;
+    let created = ns.post(GROUPS, group("g", 2)).await?;
+    for (name, uid) in [("g", &created["metadata"]["uid"]), ("missing", &json!("missing-group"))] {
+        let owner = json!({"apiVersion": created["apiVersion"], "kind": "PodGroup", "name": name, "uid": uid});
+        ns.post("v1/configmaps", json!({"metadata": {"name": name, "ownerReferences": [owner]}}))
+            .await?;
+    }
+    let [kept, collected] = ["/g", "/missing"].map(|name| ns.path("v1/configmaps") + name);
+    until("the dependent is gone", || async {
+        ns.client
+            .request(Method::GET, &collected, None)
+            .await
+            .is_err_and(|error| error.is_not_found())
+    })
+    .await;
+    ns.client.request(Method::GET, &kept, None).await?;
+    cluster.release().await
+}
+
 /// The lost member is kubernetes#136334.
 #[tokio::test]
 async fn a_pod_group_shows_each_step_of_its_life() -> Result<()> {
@@ -192,6 +247,7 @@ mod slow {
     use harness::{Cluster, Options};
     use std::collections::{BTreeMap, BTreeSet};
     use std::time::Duration;
+    use suite::machines::{MACHINES, install, kubectl};
 
     /// A cluster with Nodes that have no agent, so that only the scheduler changes Pods.
     async fn cluster(masters: usize) -> Result<(Cluster, Namespace)> {
@@ -286,6 +342,40 @@ mod slow {
             }
         }
         Ok(bound.into_values().collect())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_store_in_a_static_pod_binds_the_largest_gang_at_one_revision() -> Result<()> {
+        require!(Containers, MACHINES);
+        let site = harness::site::Site::new().await?;
+        let master = &site.machine("m1", 1, 1).await?;
+        install(master, None).await?;
+        master.run("trireme init --static-pods '--eviction-hard=nodefs.available<100Mi'").await?;
+        let create = async |count: usize, object: Value| {
+            master
+                .run(&format!("for n in $(seq {count}); do echo '{object}'; done >/tmp/objects"))
+                .await?;
+            kubectl(master, "create --validate=false -f /tmp/objects").await
+        };
+        // Together they have several times the size of an ordinary request.
+        let metadata = json!({"generateName": "p-", "annotations": {"padding": "x".repeat(4000)}});
+        let spec = with(member("g"), json!({"nodeSelector": {"agent": "none"}}));
+        create(
+            1000,
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}),
+        )
+        .await?;
+        let node = json!({"apiVersion": "v1", "kind": "Node", "status": {"capacity": {"pods": "2000"}},
+            "metadata": {"name": "large", "labels": {"agent": "none"}}});
+        create(1, node).await?;
+        let kind = json!({"apiVersion": "scheduling.k8s.io/v1beta1", "kind": "PodGroup"});
+        create(1, with(group("g", 1000), kind)).await?;
+        let versions = harness::until_some("the gang is bound", || async {
+            let list = "get pods --field-selector spec.nodeName=large -o 'jsonpath={.items[*].metadata.resourceVersion}'";
+            kubectl(master, list).await.ok().filter(|all| all.split_whitespace().count() == 1000)
+        }).await;
+        assert_eq!(BTreeSet::from_iter(versions.split_whitespace()).len(), 1);
+        Ok(())
     }
 
     #[tokio::test]
