@@ -158,7 +158,7 @@ impl Actions {
     async fn evict(&self, preemptor: &PodInfo, victims: &[Arc<PodInfo>], nominated: Option<&str>) {
         for chunk in victims.chunks(GANG_CONCURRENCY) {
             join_all(chunk.iter().map(|one| {
-                self.preempt(preemptor, one, nominated.or(one.node_name()).unwrap_or_default())
+                self.preempt(preemptor, one, one.node_name().or(nominated).unwrap_or_default())
             }))
             .await;
         }

@@ -27,7 +27,7 @@ const MAX_SCORE: i64 = 1 << 20;
 const MAX_CANDIDATES: usize = 100;
 
 /// The questions that precede one cycle.
-pub struct Consultation(Vec<Question>);
+pub(crate) struct Consultation(Vec<Question>);
 
 struct Question {
     pod: Arc<PodInfo>,

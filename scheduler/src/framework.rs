@@ -119,6 +119,11 @@ impl<'a> Snapshot<'a> {
         }
     }
 
+    /// The node that a Pod is bound to or assumed on.
+    pub(crate) fn node_of(&self, pod: &PodInfo) -> Option<&'a str> {
+        Some(self.cache?.placed(&pod.uid)?.0)
+    }
+
     /// Replaces a node by a hypothetical state of it.
     pub(crate) fn with(&self, old: &'a NodeInfo, new: &'a NodeInfo) -> Snapshot<'a> {
         match self.swapped {

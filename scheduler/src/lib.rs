@@ -1,6 +1,6 @@
 //! Scheduler: binds Pods to nodes.
 //!
-//! Informers update one [`State`] (cache and queue) under one lock. A loop takes the next Pod from
+//! Informers update one `State` (cache and queue) under one lock. A loop takes the next Pod from
 //! the queue and runs its scheduling cycle. The Pod is *assumed* on the selected node, so that the
 //! next cycles count it, and a separate task writes the binding. If the API server rejects the
 //! binding, the Pod is removed from the node and scheduled again: several schedulers can't
@@ -23,6 +23,7 @@ mod gang;
 mod lock;
 mod metrics;
 mod node_info;
+mod offline;
 mod plugins;
 mod pod_info;
 mod preemption;
@@ -49,13 +50,12 @@ pub use config::Config;
 pub use configuration::{Configuration, lease_name};
 pub use following::{CONFIG_MAP, Source, check_config_map};
 pub use framework::{Finding, Fix};
-pub use gang::cycle::Decision;
 pub use service::{Error, run, run_configured, start_informers};
 // For `examples/decisions.rs`.
 pub use {
     framework::Listers,
+    offline::{Outcome, State},
     pod_info::PodInfo,
-    state::{Outcome, State},
     volumes::Volumes,
     workloads::Workloads,
 };

@@ -3,7 +3,8 @@
 //!
 //! All Pods of lower priority are removed from a hypothetical copy of a node. If the new Pod fits
 //! then, they are added again one by one, the most important first, as long as it still fits. Those
-//! that can't be added again are the victims.
+//! that can't be added again are the victims. A PodGroup with the disruption mode `all` stays or
+//! leaves as a whole, with its Pods on other nodes.
 
 use crate::{
     cache::Nominations,
@@ -16,7 +17,7 @@ use crate::{
     pod_info::PodInfo,
 };
 use jiff::Timestamp;
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
 /// Reason for nodes whose rejection has a cause that evictions can't change.
 const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
@@ -126,6 +127,7 @@ fn as_extenders_allow(
     if found.victims.is_empty() {
         return Err(vec!["An extender rejected the preemption".into()]);
     }
+    Groups::complete_victims(snapshot, pod.priority, &mut found.victims);
     Ok(found)
 }
 
@@ -165,22 +167,30 @@ pub(crate) fn select_victims(
     if let Err((_, verdict)) = fits(&hypothetical) {
         return Err(verdict.reasons().to_vec());
     }
+    let local_count = candidates.len();
+    Groups::complete_victims(snapshot, pod.priority, &mut candidates);
+    let elsewhere = uids(&candidates[local_count..]);
     candidates.sort_by_cached_key(|one| importance(one));
     let (protected, free) = split_by_budgets(candidates, budgets);
+    let violating = uids(&protected);
     let mut victims = Vec::new();
-    let mut budget_violations = 0;
-    let protected = protected.into_iter().map(|one| (one, true));
-    for (one, is_protected) in protected.chain(free.into_iter().map(|one| (one, false))) {
-        hypothetical.add_pod(one.clone());
+    for unit in Groups::units(snapshot.data, protected.into_iter().chain(free)) {
+        let local = || unit.iter().filter(|one| !elsewhere.contains(&one.uid));
+        local().for_each(|one| hypothetical.add_pod(one.clone()));
         if fits(&hypothetical).is_err() {
-            hypothetical.remove_pod(&one.uid);
-            budget_violations += usize::from(is_protected);
-            victims.push(one);
+            for one in local() {
+                hypothetical.remove_pod(&one.uid);
+            }
+            victims.extend(unit);
         }
     }
-    Groups::complete_victims(snapshot.data, pod.priority, &mut victims);
+    let budget_violations = victims.iter().filter(|one| violating.contains(&one.uid)).count();
     victims.sort_by_key(|one| importance(one));
     Ok(Candidate { node: node.name.clone(), victims, budget_violations })
+}
+
+fn uids(pods: &[Arc<PodInfo>]) -> HashSet<String> {
+    pods.iter().map(|one| one.uid.clone()).collect()
 }
 
 /// Sort key that puts the most important Pod first: by priority, then by age.

@@ -29,7 +29,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Result of a scheduling cycle, to be written to the API server.
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The Pod can be bound. It is already assumed on the node.
     Bind {
         info: Arc<PodInfo>,
@@ -85,7 +85,7 @@ impl Rejection {
 }
 
 /// Cluster and queue.
-pub struct State {
+pub(crate) struct State {
     pub(crate) cluster: Cluster,
     pub(crate) queue: Queue,
     /// Index of the node at which the next search begins.
@@ -95,7 +95,7 @@ pub struct State {
 }
 
 impl State {
-    pub fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config) -> Self {
         let profiles = Arc::new(Profiles::standard(&config));
         Self {
             queue: Queue::new(profiles.clone()),
@@ -112,7 +112,7 @@ impl State {
     }
 
     /// Handles a new or changed Pod.
-    pub fn set_pod(&mut self, pod: Arc<Pod>, now: Instant) {
+    pub(crate) fn set_pod(&mut self, pod: Arc<Pod>, now: Instant) {
         self.set_pod_info(Arc::new(PodInfo::new(pod)), now);
     }
 
@@ -157,13 +157,13 @@ impl State {
     fn pod_removed(&mut self, info: &PodInfo, now: Instant) {
         planner::dequeue(&mut self.cluster, &mut self.queue, &info.uid);
         if let Some(counted) = self.cluster.cache.remove_pod(&info.uid) {
-            planner::room_freed(&self.cluster, &mut self.queue);
+            planner::room_freed(&self.cluster, &mut self.queue, now);
             self.queue.handle_event(&Event::PodRemoved(&counted), now);
         }
     }
 
     /// Handles a new or changed node.
-    pub fn set_node(&mut self, node: Arc<Node>, now: Instant) {
+    pub(crate) fn set_node(&mut self, node: Arc<Node>, now: Instant) {
         let name = node.metadata.name.clone().unwrap_or_default();
         let old = self.cluster.cache.set_node(node);
         let Some(new) = self.cluster.cache.node(&name) else { return };
@@ -187,7 +187,7 @@ impl State {
     }
 
     /// Runs the scheduling cycle of the next Pod; `None` if no Pod is ready.
-    pub fn schedule_one(
+    pub(crate) fn schedule_one(
         &mut self,
         listers: Listers,
         budgets: &dyn Fn() -> Vec<DisruptionBudget>,
@@ -313,7 +313,7 @@ impl State {
         Outcome::Unschedulable { info, message, nominated, victims, displaced, write }
     }
 
-    pub fn binding_succeeded(&mut self, uid: &str) {
+    pub(crate) fn binding_succeeded(&mut self, uid: &str) {
         self.queue.remove_bound(uid);
     }
 

@@ -128,7 +128,7 @@ impl Volumes for FromInformers {
 
 /// Writes that are necessary before a Pod can be bound.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// Volumes to reserve for claims.
     pub(crate) bind: Vec<(Arc<PersistentVolume>, Arc<PersistentVolumeClaim>)>,
     /// Claims whose volumes have to be provisioned for the node.

@@ -24,7 +24,7 @@ pub struct Inventory {
     /// Pools by the `nodeName` of their slices.
     by_node: HashMap<Option<String>, BTreeSet<PoolId>>,
     /// By namespace and name.
-    claims: HashMap<(String, String), Arc<ResourceClaim>>,
+    pub(crate) claims: HashMap<(String, String), Arc<ResourceClaim>>,
     /// Highest revision of a claim so far.
     pub(crate) claims_revision: Option<u64>,
     /// Claims for extended resources, as the uid of the Pod and their name.

@@ -16,6 +16,7 @@ mod capacity;
 mod demand;
 mod error;
 mod extended;
+mod forecast;
 mod inventory;
 mod plan;
 mod pool;
@@ -29,5 +30,6 @@ pub mod writes;
 
 pub use demand::Demand;
 pub use error::Error;
+pub use forecast::Forecast;
 pub use inventory::Inventory;
 pub use plan::Plan;

@@ -48,6 +48,15 @@ impl Plan {
         score
     }
 
+    /// Pools from which it takes further devices, as `DRIVER/POOL`.
+    pub fn pools(&self) -> impl Iterator<Item = String> {
+        let devices =
+            self.claims.iter().filter(|one| one.is_new).flat_map(|one| claims::devices(&one.claim));
+        devices
+            .filter(|one| one.admin_access != Some(true))
+            .map(|one| format!("{}/{}", one.driver, one.pool))
+    }
+
     /// Whether the binding has to wait for a driver, as for a device that is attached first.
     pub fn has_binding_conditions(&self) -> bool {
         self.claims

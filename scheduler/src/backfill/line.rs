@@ -5,7 +5,12 @@ use crate::{
     resources::Resources,
 };
 use jiff::Timestamp;
-use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// Name of the plugin.
@@ -73,6 +78,8 @@ pub(crate) struct Hold {
     pub(crate) nodes: HashMap<String, String>,
     /// Requests and number of those Pods, by node.
     pub(crate) room: HashMap<String, (Resources, i64)>,
+    /// Pools of their devices. These are held whole, as one device may exclude others by shared counters.
+    pub(crate) pools: HashSet<String>,
     pub(crate) planned: Instant,
 }
 

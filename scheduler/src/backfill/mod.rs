@@ -10,7 +10,7 @@
 //! If the job waits for Pods that state no duration, its start is unknown. Every Pod that states one may then use the
 //! room, which delays the job by one duration at most. Others may in rare *openings*, in case those Pods never end.
 //!
-//! The hold covers resource requests and the number of Pods, not ports, affinity or claimed devices. It is kept in
+//! The hold covers resource requests, the number of Pods and claimed devices, not ports or affinity. It is kept in
 //! memory: a new leader plans it again.
 
 pub(crate) mod line;

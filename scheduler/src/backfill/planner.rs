@@ -8,6 +8,7 @@ use crate::{
         groups::Groups,
         placement::{Request, are_alike},
     },
+    plugins::dynamic_resources::demand_of,
     pod_info::PodInfo,
     queue::Queue,
     resources::Resources,
@@ -77,10 +78,9 @@ pub(crate) fn advance(cluster: &mut Cluster, queue: &mut Queue, now: Instant) {
 
 /// Offers freed room to the first job, whatever its back-off. Not while other Pods are active, which its cycles would
 /// keep from theirs.
-pub(crate) fn room_freed(cluster: &Cluster, queue: &mut Queue) {
-    let [active, ..] = queue.sizes();
-    if let Some(hold) =
-        cluster.data.get::<Line>().and_then(|line| line.hold.as_ref()).filter(|_| active == 0)
+pub(crate) fn room_freed(cluster: &Cluster, queue: &mut Queue, now: Instant) {
+    if queue.note_idle(now)
+        && let Some(hold) = cluster.data.get::<Line>().and_then(|line| line.hold.as_ref())
     {
         queue.promote(&hold.job.uid);
     }
@@ -163,8 +163,14 @@ pub(crate) fn plan(
     ending.sort_unstable_by(|(end, pod), (other_end, other)| {
         (end, pod.created, &pod.uid).cmp(&(other_end, other.created, &other.uid))
     });
-    let (ends, leaving): (Vec<_>, Vec<_>) =
+    let (mut ends, mut leaving): (Vec<_>, Vec<_>) =
         ending.into_iter().map(|(end, pod)| (end, vec![pod])).unzip();
+    request.frees_devices = request.pods.iter().any(|pod| demand_of(&cluster.data, pod).is_some());
+    if request.frees_devices {
+        // No further Pod may have to end: claims are deallocated a moment after their Pods are gone.
+        ends.insert(0, End::At(time));
+        leaving.insert(0, Vec::new());
+    }
     let (count, nodes) = request.fewest_to_leave(cluster, &leaving)?;
     let mut room: HashMap<String, (Resources, i64)> = HashMap::new();
     for (pod, node) in request.pods.iter().filter_map(|pod| Some((pod, nodes.get(&pod.uid)?))) {
@@ -173,7 +179,14 @@ pub(crate) fn plan(
         *count += 1;
     }
     let start = if let End::At(end) = ends[count - 1] { Some(end) } else { None };
-    Some(Hold { job: job.clone(), start, nodes, room, planned: now })
+    Some(Hold {
+        job: job.clone(),
+        start,
+        nodes,
+        room,
+        pools: mem::take(&mut request.pools),
+        planned: now,
+    })
 }
 
 /// Moves jobs back that have become late. Returns those whose deadline is newly at risk, each with a message.

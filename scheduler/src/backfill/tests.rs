@@ -54,6 +54,20 @@ fn waiting_jobs_keep_their_order_whatever_their_back_offs() {
 }
 
 #[test]
+fn room_that_the_first_job_leaves_goes_to_the_next_most_urgent() {
+    let mut cluster = with_hold("2h", "5h");
+    cluster.add("filler", 2, &timed("", "1h"));
+    cluster.run();
+    for (name, deadline) in [("relaxed", "9h"), ("urgent", "6h")] {
+        cluster.now += Duration::from_secs(20);
+        cluster.add(name, 2, &timed(deadline, "1h"));
+        assert_eq!(cluster.run(), "");
+    }
+    cluster.remove("filler");
+    assert_eq!(cluster.run(), "urgent");
+}
+
+#[test]
 fn only_pods_that_do_not_delay_the_first_job_backfill() {
     let mut cluster = with_hold("2h", "5h");
     cluster.add("long", 2, &timed("", "3h"));

@@ -74,7 +74,7 @@ pub(crate) enum Nomination {
 }
 
 /// Requests to the API server that a plugin sends after a cycle.
-pub struct Write {
+pub(crate) struct Write {
     pub(crate) plugin: &'static str,
     pub(crate) run: Box<dyn FnOnce(Handle) -> BoxFuture<'static, ()> + Send + Sync>,
 }
@@ -108,9 +108,13 @@ pub(crate) trait Reservation: Any + Send + Sync {
 
 /// The reservations of a Pod, each with the name of its plugin.
 #[derive(Default)]
-pub struct Reserved(pub(crate) Vec<(&'static str, Box<dyn Reservation>)>);
+pub(crate) struct Reserved(pub(crate) Vec<(&'static str, Box<dyn Reservation>)>);
 
 impl Reserved {
+    pub(crate) fn get<T: Reservation>(&self) -> Option<&T> {
+        self.0.iter().find_map(|(_, one)| (&**one as &dyn Any).downcast_ref())
+    }
+
     pub(crate) fn is_slow(&self) -> bool {
         self.0.iter().any(|(_, one)| one.is_slow())
     }

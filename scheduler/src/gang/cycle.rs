@@ -30,7 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const EVICTION_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Result of a gang's cycle.
-pub enum Decision {
+pub(crate) enum Decision {
     /// The members are assumed on their nodes.
     Bind { group: Arc<PodGroup>, members: Vec<Member> },
     /// The gang waits: with Pods to evict, and Pods of lower priority that lose their nomination.

@@ -1,7 +1,7 @@
 //! PodGroups with their members.
 
 use crate::{
-    framework::PluginData,
+    framework::{PluginData, Snapshot},
     plugins::dynamic_resources::lacks_claims,
     pod_info::PodInfo,
     timing::{Timing, created},
@@ -73,22 +73,48 @@ impl Groups {
         Self::of(data, pod).map_or(pod.timing, |group| pod.timing.or(group.timing))
     }
 
-    /// Adds the other members of those groups that are preempted only as a whole.
+    /// The group of a Pod, if preemption has to take all of it along.
+    fn indivisible<'a>(data: &'a PluginData, pod: &PodInfo) -> Option<&'a Group> {
+        Self::of(data, pod).filter(|group| group.is_indivisible() && !pod.terminating)
+    }
+
+    /// Adds the other members of those groups that are preempted only as a whole, also those that are being bound.
     pub(crate) fn complete_victims(
-        data: &PluginData,
+        snapshot: &Snapshot,
         priority: i32,
         victims: &mut Vec<Arc<PodInfo>>,
     ) {
-        let mut known: HashSet<&str> = victims.iter().map(|one| one.uid.as_str()).collect();
-        let groups =
-            victims.iter().filter(|one| !one.terminating).filter_map(|one| Self::of(data, one));
-        let members =
-            groups.filter(|group| group.is_indivisible()).flat_map(|group| group.running.values());
-        let others: Vec<_> = members
-            .filter(|&one| one.priority < priority && known.insert(&one.uid))
-            .cloned()
+        let groups: BTreeMap<_, _> = victims
+            .iter()
+            .filter_map(|one| Some((one.group.clone()?, Self::indivisible(snapshot.data, one)?)))
             .collect();
-        victims.extend(others);
+        for group in groups.into_values() {
+            let known: HashSet<String> = victims.iter().map(|one| one.uid.clone()).collect();
+            let assumed = group.pending.values().filter(|one| snapshot.node_of(one).is_some());
+            let members = group.running.values().chain(assumed);
+            victims.extend(
+                members.filter(|one| one.priority < priority && !known.contains(&one.uid)).cloned(),
+            );
+        }
+    }
+
+    /// Divides Pods into those that are evicted together. A group takes the place of its first member.
+    pub(crate) fn units(
+        data: &PluginData,
+        pods: impl Iterator<Item = Arc<PodInfo>>,
+    ) -> Vec<Vec<Arc<PodInfo>>> {
+        let (mut units, mut index_by_group) = (Vec::<Vec<_>>::new(), HashMap::new());
+        for pod in pods {
+            let at = match Self::indivisible(data, &pod) {
+                Some(_) => *index_by_group.entry(pod.group.clone()).or_insert(units.len()),
+                None => units.len(),
+            };
+            match units.get_mut(at) {
+                Some(unit) => unit.push(pod),
+                None => units.push(vec![pod]),
+            }
+        }
+        units
     }
 
     /// Returns a group for a change.

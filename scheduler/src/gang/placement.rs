@@ -8,11 +8,13 @@ use crate::{
     cycle::select_node,
     diagnosis::FitError,
     framework::{Listers, Reason, Reserved},
+    plugins::dynamic_resources::{Allocation, Devices},
     pod_info::PodInfo,
 };
+use dra::Forecast;
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -20,9 +22,9 @@ use std::{
 pub(crate) type Assignment = HashMap<String, String>;
 
 /// A Pod that is assumed on a node.
-pub struct Member {
-    pub info: Arc<PodInfo>,
-    pub node: String,
+pub(crate) struct Member {
+    pub(crate) info: Arc<PodInfo>,
+    pub(crate) node: String,
     pub(crate) reserved: Reserved,
 }
 
@@ -63,6 +65,10 @@ pub(crate) struct Request<'a> {
     pub(crate) listers: Listers<'a>,
     /// Index of the node at which the next search begins.
     pub(crate) start: usize,
+    /// Whether trials count the devices of absent Pods as free. Not so for preemption, which evicts no Pod for them.
+    pub(crate) frees_devices: bool,
+    /// Pools of the devices that the last successful trial took.
+    pub(crate) pools: HashSet<String>,
 }
 
 impl<'a> Request<'a> {
@@ -76,7 +82,15 @@ impl<'a> Request<'a> {
             );
             (Reverse(size), one.created, one.name.clone())
         });
-        Self { pods, needed, hints: Assignment::new(), listers, start: 0 }
+        Self {
+            pods,
+            needed,
+            hints: Assignment::new(),
+            listers,
+            start: 0,
+            frees_devices: false,
+            pools: HashSet::new(),
+        }
     }
 
     /// Assumes at least the needed Pods and at most `limit`, or none.
@@ -162,7 +176,20 @@ impl<'a> Request<'a> {
 
     /// Nodes for the needed Pods; changes nothing.
     pub(crate) fn trial(&mut self, cluster: &mut Cluster) -> Result<Assignment, Shortfall> {
-        self.place(cluster, self.needed).map(|placed| take_back(cluster, placed))
+        let forecast = self.frees_devices.then(|| {
+            Forecast::new(&mut cluster.data.get_mut::<Devices>().inventory, |uid| {
+                !cluster.cache.is_placed(uid)
+            })
+        });
+        let nodes = self.place(cluster, self.needed).map(|placed| {
+            let allocations = placed.iter().filter_map(|one| one.reserved.get::<Allocation>());
+            self.pools = allocations.flat_map(|one| one.plan.pools()).collect();
+            take_back(cluster, placed)
+        });
+        if let Some(forecast) = forecast {
+            forecast.restore(&mut cluster.data.get_mut::<Devices>().inventory);
+        }
+        nodes
     }
 
     /// The least number of `leaving`, counted from its start, without which the Pods fit, and their nodes then.

@@ -55,18 +55,8 @@ fn candidates(
     }
     pods.sort_by_cached_key(|one| importance(one));
     let (protected, free) = split_by_budgets(pods, &budgets());
-    let (mut units, mut of_group) = (Vec::<Unit>::new(), HashMap::new());
-    for pod in protected.into_iter().chain(free).chain(terminating) {
-        let is_joined = !pod.terminating
-            && Groups::of(&cluster.data, &pod).is_some_and(|group| group.is_indivisible());
-        let at = if is_joined {
-            *of_group.entry(pod.group.clone()).or_insert(units.len())
-        } else {
-            units.len()
-        };
-        units.resize_with(units.len().max(at + 1), Vec::new);
-        units[at].push(pod);
-    }
+    let mut units =
+        Groups::units(&cluster.data, protected.into_iter().chain(free).chain(terminating));
     units.reverse();
     units
 }

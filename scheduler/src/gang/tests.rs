@@ -5,12 +5,15 @@ use super::{
     status::{self, Update},
 };
 use crate::{
+    event::Event,
+    plugins::dynamic_resources::{self, Devices},
     simulation::Simulation,
     state::Outcome,
     testing::{Fixed, fixed},
 };
+use client::Change;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 fn priority(value: i32) -> Value {
     json!({"spec": {"priority": value}})
@@ -126,6 +129,69 @@ fn a_stream_of_small_pods_does_not_starve_a_gang() {
         cluster.remove(old);
     }
     assert_eq!(cluster.run(), "g-1+g-2");
+}
+
+fn added<K: serde::de::DeserializeOwned>(name: &str, mut object: Value) -> Change<K> {
+    object["metadata"] = json!({"name": name, "namespace": "ns", "uid": name});
+    Change::Added(Arc::new(serde_json::from_value(object).unwrap()))
+}
+
+/// Sets the claim of a Pod, which has its name and asks for one device. Returns the patch for the Pod.
+fn claim(cluster: &mut Simulation, name: &str, device: Option<&str>) -> Value {
+    let result = json!({"request": "r", "driver": "d.io", "pool": "p", "device": device});
+    let status = json!({"allocation": {"devices": {"results": [result]}},
+        "reservedFor": [{"resource": "pods", "name": name, "uid": name}]});
+    let spec =
+        json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]}});
+    let change = added(name, json!({"spec": spec, "status": device.map(|_| status)}));
+    cluster.state.cluster.data.get_mut::<Devices>().inventory.claim_changed(&change);
+    cluster.state.queue.handle_event(&Event::DataChanged(dynamic_resources::NAME), cluster.now);
+    json!({"spec": {"resourceClaims": [{"name": "c", "resourceClaimName": name}]}})
+}
+
+#[test]
+fn small_pods_do_not_starve_a_gang_that_waits_for_devices() {
+    let mut cluster = Simulation::new(&[16]);
+    let inventory = &mut cluster.state.cluster.data.get_mut::<Devices>().inventory;
+    inventory.class_changed(&added("gpu", json!({"spec": {}})));
+    let slice = json!({"driver": "d.io", "nodeName": "n0", "devices": [{"name": "a"}, {"name": "b"}],
+        "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}});
+    inventory.slice_changed(&added("slice", json!({"spec": slice})));
+    cluster.group("g", 2, json!({}));
+    for (name, device) in
+        [("a", Some("a")), ("b", Some("b")), ("g-1", None), ("g-2", None), ("small", None)]
+    {
+        let mut patch = claim(&mut cluster, name, device);
+        patch["spec"]["nodeName"] = json!(device.map(|_| "n0"));
+        cluster.add(name, 1, &patch);
+    }
+    cluster.add("plain", 1, &json!({}));
+    assert_eq!(cluster.run(), "plain");
+    for (ended, started) in [("a", ""), ("b", "g-1+g-2")] {
+        cluster.remove(ended);
+        assert_eq!(cluster.run(), "");
+        claim(&mut cluster, ended, None);
+        assert_eq!(cluster.run(), started);
+    }
+}
+
+#[test]
+fn no_pod_is_preempted_beside_a_group_that_frees_enough() {
+    let mut cluster = Simulation::new(&[3]);
+    gang(&mut cluster, "v", 2, 1, &json!({"spec": {"priority": 2, "disruptionMode": {"all": {}}}}));
+    cluster.add("low", 1, &priority(1));
+    cluster.run();
+    cluster.add("high", 2, &priority(5));
+    assert_eq!(cluster.run(), "!v-1 !v-2");
+}
+
+#[test]
+fn a_group_that_is_being_bound_is_preempted_as_a_whole() {
+    let mut cluster = Simulation::new(&[1, 1]);
+    gang(&mut cluster, "v", 2, 1, &json!({"spec": {"disruptionMode": {"all": {}}}}));
+    cluster.state.schedule_one(fixed(&Fixed(None)), &Vec::new, cluster.now);
+    cluster.add("high", 1, &priority(5));
+    assert_eq!(cluster.run(), "!v-1 !v-2");
 }
 
 /// volcano#1294.

@@ -1,5 +1,6 @@
 //! Keeps Pods out of the room that the first waiting job holds, unless they end in time; see [`crate::backfill`].
 
+use super::dynamic_resources::demand_of;
 use crate::{
     backfill::line::Line,
     event::Event,
@@ -18,10 +19,14 @@ impl Plugin for Deadline {
     fn pre_filter<'a>(&self, pod: &'a PodInfo, view: &Snapshot<'a>) -> PreFilter<'a> {
         let (data, now) = (view.data, view.now);
         let Some(hold) = Line::hold_against(data, pod, now) else { return PreFilter::Skip };
+        let demand = if hold.pools.is_empty() { None } else { demand_of(data, pod) };
         PreFilter::Check(Box::new(move |node: &NodeInfo| {
+            let devices = demand.as_ref().and_then(|demand| demand.plan(node.object()).ok());
+            let leaves_devices =
+                devices.is_none_or(|plan| plan.pools().all(|pool| !hold.pools.contains(&pool)));
             // The hold was planned around nominated Pods.
-            match hold.leaves_room(pod, node, data, now) || pod.nominated_node() == Some(&node.name)
-            {
+            let is_nominated = pod.nominated_node() == Some(&node.name);
+            match is_nominated || (leaves_devices && hold.leaves_room(pod, node, data, now)) {
                 true => Verdict::Pass,
                 false => Verdict::unschedulable("node(s) were reserved for a waiting job"),
             }

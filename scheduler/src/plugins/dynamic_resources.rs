@@ -53,6 +53,11 @@ pub(crate) fn lacks_claims(pod: &PodInfo) -> bool {
         .any(|entry| matches!(claims::source(&pod.pod, entry), Source::Template(_)))
 }
 
+/// The devices that a Pod asks for, if any, and if its claims are valid.
+pub(crate) fn demand_of<'a>(data: &'a PluginData, pod: &'a PodInfo) -> Option<Demand<'a>> {
+    Demand::new(&data.get::<Devices>()?.inventory, &pod.pod, FILTER_TIMEOUT).ok()?
+}
+
 /// Frees the devices that an interrupted binding has left with an unschedulable Pod.
 pub(crate) fn cleanup(data: &PluginData, pod: &PodInfo) -> Option<Write> {
     let (stale, pod) =
@@ -242,8 +247,8 @@ impl Scorer for Demand<'_> {
     }
 }
 
-struct Allocation {
-    plan: Plan,
+pub(crate) struct Allocation {
+    pub(crate) plan: Plan,
     changes: watch::Receiver<()>,
     timeout: Duration,
 }

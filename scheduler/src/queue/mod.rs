@@ -5,6 +5,9 @@
 //! deleted, the queueing hint of `NodeResourcesFit` says that this may help. So the Pod moves to
 //! `Backoff` until its back-off has passed, and then to `Active`. If no Pod is active, one in
 //! back-off is scheduled early rather than none.
+//!
+//! Pods with a deadline skip the back-off while the scheduler keeps up. Otherwise freed room would go to the Pod whose
+//! back-off happens to end first, not to the most urgent one.
 
 #[cfg(test)]
 mod tests;
@@ -27,6 +30,9 @@ use tokio::time::Instant;
 
 /// Time after which an unschedulable Pod is tried again without any event, in case one was missed.
 const MAX_UNSCHEDULABLE_TIME: Duration = Duration::from_secs(300);
+/// The scheduler keeps up if it has fewer active Pods than this, and had none within this time.
+const MAX_BACKLOG: usize = 256;
+const MAX_BUSY_TIME: Duration = Duration::from_millis(500);
 
 /// State of a queued Pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +105,8 @@ type ActiveKey = (SortKey, Instant, u64);
 pub(crate) struct Queue {
     pods: HashMap<String, QueuedPod>,
     active: BTreeSet<(ActiveKey, String)>,
+    /// Last time at which no Pod was found active.
+    idle: Instant,
     /// Ends of back-offs, and timed retries.
     backoff: BTreeSet<(Instant, String)>,
     /// Pods in back-off that may be scheduled early: by the second in which their back-off ends,
@@ -119,6 +127,7 @@ impl Queue {
         Self {
             pods: HashMap::new(),
             active: BTreeSet::new(),
+            idle: Instant::now(),
             backoff: BTreeSet::new(),
             early: BTreeSet::new(),
             begin: Instant::now(),
@@ -241,6 +250,7 @@ impl Queue {
 
     /// Takes the next Pod to schedule.
     pub(crate) fn pop(&mut self, now: Instant) -> Option<Arc<PodInfo>> {
+        self.note_idle(now);
         self.end_backoffs(now);
         let uid = match self.active.first() {
             Some((_, uid)) => uid.clone(),
@@ -324,11 +334,22 @@ impl Queue {
 
     /// Moves an unschedulable Pod to the active queue, or to back-off until that has passed.
     fn requeue(&mut self, uid: &str, now: Instant, event: &str) {
+        self.note_idle(now);
+        let keeps_up = self.active.len() < MAX_BACKLOG && now < self.idle + MAX_BUSY_TIME;
         let queued = &self.pods[uid];
         let until = queued.since + queued.delay;
+        let is_due = until <= now || (keeps_up && queued.info.timing.deadline.is_some());
         let state =
-            if until <= now { State::Active } else { State::Backoff { until, after_error: false } };
+            if is_due { State::Active } else { State::Backoff { until, after_error: false } };
         self.move_to(uid, state, event);
+    }
+
+    /// Records the time if no Pod is active; returns whether that is so.
+    pub(crate) fn note_idle(&mut self, now: Instant) -> bool {
+        if self.active.is_empty() {
+            self.idle = now;
+        }
+        self.active.is_empty()
     }
 
     fn end_backoffs(&mut self, now: Instant) {

@@ -119,9 +119,7 @@ fn step(state: &mut State, shelf: &Shelf) -> String {
     match state.schedule_one(listers, &Vec::new, Instant::now()) {
         Some(Outcome::Unschedulable { message, .. }) => message,
         Some(Outcome::Bind { info, node, reserved }) => {
-            let binding = reserved.0.iter().find_map(|(_, one)| {
-                (&**one as &dyn std::any::Any).downcast_ref::<binding::Binding>()
-            });
+            let binding = reserved.get::<binding::Binding>();
             let volumes = binding.map(|one| one.plan.clone()).unwrap_or_default();
             let bound = volumes
                 .bind
