@@ -52,13 +52,17 @@ impl Series {
             self.successes.iter().copied().filter(|time| !(is_balanced && is_flapping(*time)));
         let mut times: Vec<u64> = times.chain(self.is_running.then_some(u64::MAX)).collect();
         if matches!(self.probe, Probe::Scheduling | Probe::Controllers) {
-            // A single success between two pauses is work from before the fault, which was seen late.
+            // A single success after the first pause of a fault is work from before it, which was seen late.
             let long = self.usual() * 2;
-            let single = times.windows(3).filter(|three| {
-                three[2] != u64::MAX && (three[1] - three[0]).min(three[2] - three[1]) > long
+            let before_single = times.windows(3).position(|three| {
+                let is_first = three[0] <= window.start + long && window.start < three[1];
+                is_first
+                    && three[2] != u64::MAX
+                    && (three[1] - three[0]).min(three[2] - three[1]) > long
             });
-            let single: Vec<u64> = single.map(|three| three[1]).collect();
-            times.retain(|time| !single.contains(time));
+            if let Some(at) = before_single {
+                times.remove(at + 1);
+            }
         }
         let gaps = times.windows(2).map(|pair| pair[0].max(window.start)..pair[1].min(window.end));
         gaps.filter(|gap| !gap.is_empty()).collect()
@@ -244,6 +248,13 @@ mod tests {
         let _running =
             series(&timeline, Probe::Scheduling, "a", &[0, 100, 200, 1200, 4200, 4300], &[]);
         assert_eq!(timeline.pauses(&(0..4300), &[])[0].ms, 4000);
+    }
+
+    #[test]
+    fn slow_decisions_in_a_row_are_not_one_pause() {
+        let (timeline, times) = (Timeline::new(), [0, 100, 200, 300, 400, 900, 1400, 1900, 2000]);
+        let _running = series(&timeline, Probe::Scheduling, "a", &times, &[]);
+        assert_eq!(timeline.pauses(&(0..2000), &[])[0].ms, 500);
     }
 
     #[test]
