@@ -28,14 +28,20 @@ pub struct Plugin {
     registrar: PathBuf,
 }
 
-/// Change in the directory.
+/// Change of the CSI drivers in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     Added(Plugin),
-    /// A new device plugin, whose name is its resource. Its removal is not reported.
-    DevicePlugin(Plugin),
     /// Name of a driver whose registrar is gone.
     Removed(String),
+}
+
+/// Change of a plugin of any type.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Event {
+    Csi(Change),
+    /// A new device plugin, whose name is its resource. Its removal is not reported.
+    DevicePlugin(Plugin),
     /// A driver of dynamic resources, with its gRPC services.
     DraPlugin(Plugin, Vec<String>),
     /// An instance of such a driver is gone; there are two during a rolling update.
@@ -46,7 +52,7 @@ pub enum Change {
 #[derive(Debug, Default)]
 pub struct Directory {
     path: PathBuf,
-    known: BTreeMap<PathBuf, (SystemTime, Option<Change>)>,
+    known: BTreeMap<PathBuf, (SystemTime, Option<Event>)>,
 }
 
 impl Directory {
@@ -54,8 +60,14 @@ impl Directory {
         Self { path: path.into(), known: BTreeMap::new() }
     }
 
-    /// Finds sockets that were added, replaced or removed.
+    /// [`Self::scan_all`] for CSI drivers only.
     pub async fn scan(&mut self) -> Vec<Change> {
+        let of_csi = |event| if let Event::Csi(change) = event { Some(change) } else { None };
+        self.scan_all().await.into_iter().filter_map(of_csi).collect()
+    }
+
+    /// Finds sockets that were added, replaced or removed.
+    pub async fn scan_all(&mut self) -> Vec<Event> {
         let found = sockets(&self.path);
         let mut changes = Vec::new();
         self.known.retain(|socket, (made, removal)| {
@@ -70,9 +82,11 @@ impl Directory {
             match tokio::time::timeout(INQUIRY_TIMEOUT, inquire(&socket)).await {
                 Ok(Ok(change)) => {
                     let removal = match &change {
-                        Some(Change::Added(driver)) => Some(Change::Removed(driver.name.clone())),
-                        Some(Change::DraPlugin(plugin, _)) => {
-                            Some(Change::DraPluginRemoved(plugin.clone()))
+                        Some(Event::Csi(Change::Added(driver))) => {
+                            Some(Event::Csi(Change::Removed(driver.name.clone())))
+                        }
+                        Some(Event::DraPlugin(plugin, _)) => {
+                            Some(Event::DraPluginRemoved(plugin.clone()))
                         }
                         _ => None,
                     };
@@ -122,7 +136,7 @@ fn sockets(dir: &Path) -> BTreeMap<PathBuf, SystemTime> {
 }
 
 /// Asks a registrar for its plugin; `None` for plugins of an unknown type or version.
-async fn inquire(registrar: &Path) -> Result<Option<Change>, Error> {
+async fn inquire(registrar: &Path) -> Result<Option<Event>, Error> {
     let mut client = RegistrationClient::new(connect(registrar).await?);
     let info = client.get_info(InfoRequest {}).await?.into_inner();
     let PluginInfo { r#type, name, endpoint, supported_versions } = info;
@@ -135,10 +149,10 @@ async fn inquire(registrar: &Path) -> Result<Option<Change>, Error> {
     let socket = if endpoint.is_empty() { registrar.to_owned() } else { PathBuf::from(endpoint) };
     let plugin = Plugin { name, socket, registrar: registrar.to_owned() };
     if r#type == DRA_PLUGIN {
-        return Ok(Some(Change::DraPlugin(plugin, supported_versions)));
+        return Ok(Some(Event::DraPlugin(plugin, supported_versions)));
     }
     if is_for_devices {
-        return Ok(Some(Change::DevicePlugin(plugin)));
+        return Ok(Some(Event::DevicePlugin(plugin)));
     }
     if !supported_versions
         .iter()
@@ -150,7 +164,7 @@ async fn inquire(registrar: &Path) -> Result<Option<Change>, Error> {
         plugin.notify(Err(why)).await?;
         return Ok(None);
     }
-    Ok(Some(Change::Added(plugin)))
+    Ok(Some(Event::Csi(Change::Added(plugin))))
 }
 
 #[cfg(test)]

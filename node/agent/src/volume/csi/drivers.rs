@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::pod::manager::PodManager;
 use crate::volume::kubelet_dir;
 use client::Patch;
-use csi::registration::{Change, Directory, Plugin, SCAN_INTERVAL};
+use csi::registration::{Change, Directory, Event, Plugin, SCAN_INTERVAL};
 use csi::{Driver, NodeInfo};
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::{
@@ -77,9 +77,9 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
     let mut directory = Directory::new(registry);
     let mut limits = LimitUpdates::default();
     loop {
-        for change in directory.scan().await {
+        for change in directory.scan_all().await {
             match change {
-                Change::Added(plugin) => {
+                Event::Csi(Change::Added(plugin)) => {
                     if register(ctx, &plugin).await {
                         // Pods that wait for the driver try again at once.
                         pods.active().iter().for_each(|pod| pod.objects_changed());
@@ -87,16 +87,16 @@ pub(crate) async fn run(ctx: &Ctx, pods: &PodManager) {
                         directory.forget(&plugin);
                     }
                 }
-                Change::DevicePlugin(plugin) => {
+                Event::DevicePlugin(plugin) => {
                     crate::device_plugins::register(&ctx.devices, &plugin).await
                 }
-                Change::DraPlugin(plugin, services) => {
+                Event::DraPlugin(plugin, services) => {
                     crate::dra_drivers::register(ctx, pods, plugin, &services);
                 }
-                Change::DraPluginRemoved(plugin) => {
+                Event::DraPluginRemoved(plugin) => {
                     ctx.devices.manager.claims.drivers.remove(&plugin)
                 }
-                Change::Removed(name) => {
+                Event::Csi(Change::Removed(name)) => {
                     ctx.csi.connected.write().remove(&name);
                     tracing::info!(driver = name, "CSI driver removed");
                     if let Err(error) = write(ctx, &name, None).await {
