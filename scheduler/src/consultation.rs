@@ -201,7 +201,9 @@ impl Question {
                 .iter()
                 .filter_map(|pod| Some(field(pod, "UID").as_str()?.to_owned()))
                 .collect();
-            one.victims = all.iter().filter(|pod| uids.contains(&pod.uid)).cloned().collect();
+            // The victims include the members of their groups on other nodes.
+            let find = |uid: &String| one.victims.iter().chain(&*all).find(|pod| pod.uid == *uid);
+            one.victims = uids.iter().filter_map(find).cloned().collect();
             allowed.insert(node.clone(), uids);
             !one.victims.is_empty()
         });

@@ -94,7 +94,9 @@ pub(crate) fn preempt(
             break;
         }
         let found = select_victims(pod, snapshot, one.node, nominations, budgets);
-        match found.and_then(|found| as_extenders_allow(pod, snapshot, one.node, found)) {
+        match found
+            .and_then(|found| as_extenders_allow(pod, snapshot, one.node, nominations, found))
+        {
             Ok(candidate) => candidates.push(candidate),
             Err(why) => reasons.extend(why),
         }
@@ -108,27 +110,50 @@ pub(crate) fn preempt(
     }
 }
 
-/// Applies the answer of extenders with a `preemptVerb`, which may reject a node or change its victims.
+/// Applies the answer of extenders with a `preemptVerb`, which may reject a node or change its victims. Changed
+/// victims must still make room for the Pod, and include all or none of an indivisible group.
 fn as_extenders_allow(
     pod: &PodInfo,
     snapshot: &Snapshot,
     node: &NodeInfo,
-    mut found: Candidate,
+    nominations: &Nominations,
+    proposed: Candidate,
 ) -> Result<Candidate, Vec<Reason>> {
     let advice = Advice::about(pod, snapshot.data);
-    let Some(allowed) = advice.and_then(|advice| advice.victims.as_ref()) else { return Ok(found) };
-    let uids = allowed.get(&node.name).map(Vec::as_slice).unwrap_or_default();
-    let (wanted, others) = (std::mem::take(&mut found.victims), node.pods.iter());
-    for one in wanted.iter().chain(others).filter(|one| one.priority < pod.priority) {
-        if uids.contains(&one.uid) && found.victims.iter().all(|other| other.uid != one.uid) {
-            found.victims.push(one.clone());
-        }
+    let Some(allowed) = advice.and_then(|advice| advice.victims.as_ref()) else {
+        return Ok(proposed);
+    };
+    let is_allowed =
+        |one: &PodInfo| allowed.get(&node.name).is_some_and(|uids| uids.contains(&one.uid));
+    let is_spared = |one: &PodInfo| {
+        !is_allowed(one) && proposed.victims.iter().any(|other| other.uid == one.uid)
+    };
+    let mut victims = node.pods.clone();
+    victims.retain(|one| one.priority < pod.priority && is_allowed(one));
+    Groups::complete_victims(snapshot, pod.priority, &mut victims);
+    let mut after = node.clone();
+    for one in &victims {
+        after.remove_pod(&one.uid);
     }
-    if found.victims.is_empty() {
+    if victims.iter().any(|one| is_spared(one))
+        || check_changed(pod, snapshot, node, &after, nominations).is_err()
+    {
         return Err(vec!["An extender rejected the preemption".into()]);
     }
-    Groups::complete_victims(snapshot, pod.priority, &mut found.victims);
-    Ok(found)
+    Ok(Candidate { victims, ..proposed })
+}
+
+/// Runs the filters on a hypothetical copy of a node.
+fn check_changed(
+    pod: &PodInfo,
+    snapshot: &Snapshot,
+    node: &NodeInfo,
+    changed: &NodeInfo,
+    nominations: &Nominations,
+) -> Result<(), (&'static str, Verdict)> {
+    let snapshot = snapshot.with(node, changed);
+    let filters = Filters::prepare(pod, &snapshot)?;
+    check_node(pod, &snapshot, &filters, changed, nominations)
 }
 
 /// Whether victims of an earlier preemption for this Pod are still terminating.
@@ -159,11 +184,7 @@ pub(crate) fn select_victims(
     for one in &candidates {
         hypothetical.remove_pod(&one.uid);
     }
-    let fits = |state: &NodeInfo| {
-        let snapshot = snapshot.with(node, state);
-        let filters = Filters::prepare(pod, &snapshot)?;
-        check_node(pod, &snapshot, &filters, state, nominations)
-    };
+    let fits = |changed: &NodeInfo| check_changed(pod, snapshot, node, changed, nominations);
     if let Err((_, verdict)) = fits(&hypothetical) {
         return Err(verdict.reasons().to_vec());
     }
@@ -234,4 +255,45 @@ fn least_harmful(candidates: Vec<Candidate>) -> Option<Candidate> {
         let earliest = most_important.filter_map(|victim| start_time(victim)).min();
         (one.budget_violations, highest, sum, one.victims.len(), Reverse(earliest))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{configuration::Configuration, extender::Answers, simulation::Simulation};
+    use serde_json::json;
+
+    /// The evictions for a Pod that needs two of the three CPUs of `n0`, if an extender answers with these victims.
+    /// The scheduler proposes `low` and the indivisible group of `g-1` and `g-2`, which is on another node.
+    fn evictions(answer: &str) -> String {
+        let mut cluster = Simulation::new(&[3, 1]);
+        let text = "{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, \
+            extenders: [{urlPrefix: 'http://127.0.0.1:1', preemptVerb: p}]}";
+        cluster.state.configure(Configuration::of_file(text).unwrap().profiles);
+        cluster.group("g", 2, json!({"spec": {"disruptionMode": {"all": {}}}}));
+        for (names, node, priority) in [("low g-1", "n0", 0), ("g-2", "n1", 0), ("middle", "n0", 1)]
+        {
+            cluster.add(names, 1, &json!({"spec": {"nodeName": node, "priority": priority}}));
+        }
+        cluster.add("high", 2, &json!({"spec": {"priority": 5}}));
+        assert_eq!(cluster.run(), "", "the extender is asked first");
+        let uids = answer.split(' ').map(str::to_owned).collect();
+        let advice = Advice { victims: Some([("n0".into(), uids)].into()), ..Advice::default() };
+        let pod = cluster.state.queue.get("high").unwrap().clone();
+        cluster.state.consulted(&pod, Answers([("high".into(), advice)].into()));
+        cluster.run()
+    }
+
+    #[test]
+    fn an_extender_may_confirm_or_replace_victims() {
+        assert_eq!(evictions("low g-1 g-2"), "!g-1 !g-2 !low");
+        assert_eq!(evictions("low middle"), "!low !middle");
+    }
+
+    #[test]
+    fn an_extender_causes_no_useless_eviction_and_splits_no_group() {
+        assert_eq!(evictions(""), "");
+        assert_eq!(evictions("low"), "");
+        assert_eq!(evictions("low g-1"), "");
+    }
 }
