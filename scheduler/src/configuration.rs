@@ -6,6 +6,7 @@ use crate::{
     framework::Args,
     profiles::{self, Profiles},
 };
+use api::codec::{self, ContentType};
 use api::status::FieldError;
 use client::election;
 use serde::Deserialize;
@@ -90,7 +91,7 @@ impl Configuration {
         if text.len() > MAX_BYTES {
             return Err(format!("a {KIND} may not be more than {MAX_BYTES} bytes"));
         }
-        let mut value = decode(text).map_err(|error| error.to_string())?;
+        let mut value = decode(text)?;
         for field in IGNORED {
             api::fields::remove(&mut value, field);
         }
@@ -110,8 +111,8 @@ impl Configuration {
     }
 }
 
-/// Decodes YAML without its null fields, which Go reads as missing.
-fn decode(text: &str) -> Result<Value, serde_yaml_ng::Error> {
+/// Decodes YAML 1.1, as upstream does, without its null fields, which Go reads as missing.
+fn decode(text: &str) -> Result<Value, String> {
     fn drop_nulls(value: &mut Value) {
         match value {
             Value::Object(fields) => {
@@ -122,9 +123,18 @@ fn decode(text: &str) -> Result<Value, serde_yaml_ng::Error> {
             _ => {}
         }
     }
-    let mut yaml: serde_yaml_ng::Value = serde_yaml_ng::from_str(text)?;
-    yaml.apply_merge()?;
-    let mut value = serde_yaml_ng::from_value(yaml)?;
+    // The decoder would skip all but the first.
+    if text.lines().filter(|line| line.starts_with("kind:")).count() > 1 {
+        return Err(format!("found several objects, expected one {KIND}"));
+    }
+    let (mut value, duplicates) =
+        codec::parse(text.as_bytes(), ContentType::Yaml).map_err(|error| error.to_string())?;
+    if !duplicates.is_empty() {
+        return Err(duplicates.concat().replace(
+            "
+ ", "",
+        ));
+    }
     drop_nulls(&mut value);
     Ok(value)
 }

@@ -106,6 +106,10 @@ fn parse(text: Option<&str>) -> Result<Configuration, String> {
 
 /// Validates [`CONFIG_MAP`], for an API server that refuses an invalid one. The error has a line for each field.
 pub fn check_config_map(object: &Value) -> Result<(), String> {
+    // kubectl puts a file in UTF-16 there.
+    if object["binaryData"][KEY].is_string() {
+        return Err(format!("{KEY} is in binaryData: save it as UTF-8"));
+    }
     parse(object["data"][KEY].as_str()).map(drop)
 }
 

@@ -3,7 +3,6 @@
 use anyhow::{Context, Result, bail, ensure};
 use client::Client;
 use scheduler::why::{Explainer, Explanation, Report, Status, template_path};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -53,12 +52,7 @@ impl Subject {
             Some(file) => {
                 read_manifest(file, namespace).with_context(|| file.display().to_string())?
             }
-            None => vec![
-                client
-                    .request(http::Method::GET, &api_path(&self.object, namespace)?, None)
-                    .await
-                    .with_context(|| format!("reading {}", self.object.join("/")))?,
-            ],
+            None => vec![read_object(client, &self.object, namespace).await?],
         };
         let explainer = Explainer::new(client.clone(), configuration).await?;
         let mut reports = Vec::new();
@@ -76,7 +70,7 @@ impl Subject {
     }
 }
 
-fn api_path(words: &[String], namespace: &str) -> Result<String> {
+async fn read_object(client: &Client, words: &[String], namespace: &str) -> Result<Value> {
     let given = words.join("/");
     let (first, name) = given.split_once('/').unwrap_or(("pod", &given));
     let kind = first.split('.').next().unwrap_or(first).to_lowercase();
@@ -90,7 +84,9 @@ fn api_path(words: &[String], namespace: &str) -> Result<String> {
     for name in [namespace, name] {
         ensure!(api::meta::dns1123_subdomain(name).is_empty(), "{name:?} is not a valid name");
     }
-    Ok(format!("/{api}/namespaces/{namespace}/{kind}s/{name}"))
+    let path = format!("/{api}/namespaces/{namespace}/{kind}s/{name}");
+    let object = client.request(http::Method::GET, &path, None).await;
+    object.with_context(|| format!("reading the {kind} {name} in the namespace {namespace}"))
 }
 
 /// The objects of a manifest that are or create Pods.
@@ -103,17 +99,15 @@ fn read_manifest(file: &Path, namespace: &str) -> Result<Vec<Value>> {
         std::io::read_to_string(std::fs::File::open(file)?.take(MAX_FILE_BYTES + 1))?
     };
     ensure!(text.len() as u64 <= MAX_FILE_BYTES, "is larger than {MAX_FILE_BYTES} bytes");
-    let mut objects = Vec::new();
-    for document in serde_yaml_ng::Deserializer::from_str(&text) {
-        let mut yaml = serde_yaml_ng::Value::deserialize(document)?;
-        yaml.apply_merge()?;
-        let value = serde_json::to_value(yaml)?;
-        objects.extend(value["items"].as_array().cloned().unwrap_or_else(|| vec![value]));
-    }
+    let mut objects = controllers::manifests::objects(&text).map_err(anyhow::Error::msg)?;
     objects.retain(|object| object["kind"].as_str().and_then(template_path).is_some());
     ensure!(!objects.is_empty(), "has no Pod and no workload");
     for object in &mut objects {
         let metadata = object["metadata"].as_object_mut().context("an object has no metadata")?;
+        metadata.retain(|_, value| !value.is_null() && *value != "");
+        if let Some(prefix) = metadata.get("generateName").cloned() {
+            metadata.entry("name").or_insert(prefix);
+        }
         let name = metadata.entry("namespace").or_insert(namespace.into());
         ensure!(
             api::meta::dns1123_label(name.as_str().unwrap_or_default()).is_empty(),
@@ -190,4 +184,26 @@ fn details(pod: &Explanation) -> Vec<String> {
         false => format!("Next step: {}.", one.fix.description),
     }));
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_is_read_as_kubectl_reads_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "apiVersion: v1\nkind: Pod\nmetadata: {generateName: a-, namespace: }\n\
+            spec: {hostPID: no, volumes: [secret: {defaultMode: 0644}]}\n---\n";
+        std::fs::write(&file, text).unwrap();
+        let pod = &read_manifest(file.path(), "shop").unwrap()[0];
+        assert_eq!(
+            pod["metadata"],
+            json!({"generateName": "a-", "name": "a-", "namespace": "shop"})
+        );
+        assert_eq!(
+            pod["spec"],
+            json!({"hostPID": false, "volumes": [{"secret": {"defaultMode": 0o644}}]})
+        );
+    }
 }

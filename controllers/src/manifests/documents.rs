@@ -12,8 +12,21 @@ pub(super) struct Object {
     pub(super) error: Option<String>,
 }
 
-/// Parses all of a file or nothing.
+/// Parses all of a file or nothing. Objects need names to be applied.
 pub(super) fn parse(text: &str) -> Result<Vec<Object>, String> {
+    let objects = read(text)?;
+    match objects.iter().find(|one| fields::text(&one.value, "/metadata/name").is_empty()) {
+        Some(one) => Err(format!("line {}: metadata.name is missing or not a string", one.line)),
+        None => Ok(objects),
+    }
+}
+
+/// The objects of a manifest, with or without names. An error names its line.
+pub fn objects(text: &str) -> Result<Vec<Value>, String> {
+    Ok(read(text)?.into_iter().map(|one| one.value).collect())
+}
+
+fn read(text: &str) -> Result<Vec<Object>, String> {
     let mut objects = Vec::new();
     for (line, document) in split(&text.replace("\r\n", "\n").replace('\r', "\n")) {
         // The second attempt is for an error with the line numbers of the file.
@@ -93,9 +106,9 @@ fn add(objects: &mut Vec<Object>, line: usize, mut value: Value) -> Result<(), S
         }
         return Ok(());
     }
-    for field in ["/apiVersion", "/kind", "/metadata/name"] {
+    for field in ["/apiVersion", "/kind"] {
         if fields::text(&value, field).is_empty() {
-            return Err(format!("{} is missing or not a string", field[1..].replace('/', ".")));
+            return Err(format!("{} is missing or not a string", &field[1..]));
         }
     }
     if !matches!(value["metadata"]["namespace"], Value::Null | Value::String(_)) {

@@ -10,6 +10,8 @@ mod directory;
 mod documents;
 mod record;
 
+pub use documents::objects;
+
 use client::events::{Recorder, Type};
 use client::{Client, election};
 use directory::{Directory, Manifest};

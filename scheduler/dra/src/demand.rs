@@ -57,12 +57,8 @@ impl<'a> Demand<'a> {
                 }
                 Source::Unneeded => continue,
             };
-            let missing = || {
-                Error::Invalid(format!(
-                    "could not find ResourceClaim \"{}/{name}\"",
-                    namespace(pod)
-                ))
-            };
+            let missing =
+                || Error::MissingClaim { namespace: namespace(pod).into(), name: name.into() };
             let claim = inventory.claim(namespace(pod), name).ok_or_else(missing)?;
             claims::check_owner(claim, pod, entry).map_err(Error::Invalid)?;
             if seen.insert(name) {

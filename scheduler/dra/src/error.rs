@@ -2,6 +2,8 @@
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error("could not find ResourceClaim \"{namespace}/{name}\"")]
+    MissingClaim { namespace: String, name: String },
     /// A claim or class is missing or faulty: no node will do.
     #[error("{0}")]
     Invalid(String),

@@ -49,6 +49,13 @@ fn a_cluster_needs_its_default_profile_and_names_no_files() {
     assert!(error("extenders: [{tlsConfig: {caFile: a}}]").contains("can't name files"));
 }
 
+#[test]
+fn a_file_may_have_a_byte_order_mark_and_separators_but_only_one_object() {
+    let text = format!("apiVersion: {API_VERSION}\r\nkind: {KIND}\r\n---\r\n");
+    assert_eq!(Configuration::of_cluster(&format!("\u{feff}{text}")).err(), None);
+    assert!(Configuration::of_cluster(&text.repeat(2)).err().unwrap().contains("several objects"));
+}
+
 /// The nodes `busy`, with half of its cpu taken by a Pod that attracts others, and `idle`.
 fn cluster(short: &str) -> State {
     let (mut state, now) = (State::new(config()), Instant::now());

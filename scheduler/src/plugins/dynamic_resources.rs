@@ -217,7 +217,13 @@ impl Plugin for DynamicResources {
             }
             other => other.err(),
         };
-        error.map(|error| Finding::new(error.to_string())).into_iter().collect()
+        let fix = match &error {
+            Some(Error::MissingClaim { name, .. }) => {
+                Some(Fix::advice(format!("create the ResourceClaim {name}")))
+            }
+            _ => None,
+        };
+        error.map(|error| Finding::new(error.to_string()).with(fix)).into_iter().collect()
     }
 
     fn is_registered_for(&self, event: &Event) -> bool {

@@ -90,6 +90,9 @@ pub(crate) fn explain(
     mut obstacles: Vec<Finding>,
 ) -> Explanation {
     let snapshot = cluster.snapshot(pod, listers);
+    // A trial runs the filters for one patched Pod. It shows nothing about other members, or objects yet to be made.
+    let is_patched = |one: &Finding| one.fix.as_ref().is_some_and(|fix| !fix.pod_patch.is_empty());
+    let can_verify = pod.group.is_none() && obstacles.iter().all(is_patched);
     let mut examination = Examination::new(pod, snapshot.clone());
     obstacles.append(&mut examination.obstacles);
     let report = |node: &NodeInfo| NodeReport {
@@ -120,10 +123,15 @@ pub(crate) fn explain(
         (false, _) => Status::Blocked,
     };
     let node = nodes.first().filter(|_| status == Status::Fits).map(|best| best.name.clone());
-    let trials = nodes.iter().take(if node.is_some() { 0 } else { MAX_TRIALS });
+    // If a node accepts the Pod, the rejections of the others need no change.
+    let trials = nodes
+        .iter()
+        .filter(|one| feasible.is_empty() || one.findings.is_empty())
+        .take(if node.is_some() { 0 } else { MAX_TRIALS });
     let suggestions = trials.filter_map(|node| {
         let fix = combined(&obstacles, node)?;
-        let verified = fits_after(cluster, listers, pod, &node.name, &fix) == Some(true);
+        let verified =
+            can_verify && fits_after(cluster, listers, pod, &node.name, &fix) == Some(true);
         Some(Suggestion { node: node.name.clone(), fix, verified })
     });
     let suggestion = suggestions.min_by_key(|one| !one.verified);

@@ -65,7 +65,7 @@ pub(super) async fn admit(
     pod: &Value,
     namespace: &str,
 ) -> Result<Admission, Error> {
-    let path = format!("/api/v1/namespaces/{namespace}/pods?dryRun=All");
+    let path = format!("/api/v1/namespaces/{namespace}/pods?dryRun=All&fieldValidation=Strict");
     let error = match client.request(Method::POST, &path, Some(pod)).await {
         Ok(pod) => return Ok(Admission::Accepted(Box::new(decode(&pod)?))),
         Err(error) => error,
@@ -85,7 +85,7 @@ pub(super) async fn admit(
 
 pub(super) fn refusal(message: &str) -> Finding {
     let message = message.split_once(" is forbidden: ").map_or(message, |(_, cause)| cause);
-    let fix = raise_quota(message);
+    let fix = raise_quota(message).or_else(|| state_resources(message));
     let source = if fix.is_some() { "ResourceQuota" } else { "Admission" };
     Finding { source, message: message.to_owned(), fix }
 }
@@ -100,4 +100,10 @@ fn raise_quota(message: &str) -> Option<Fix> {
     });
     let sums = sums.collect::<Option<Vec<_>>>()?.join(",");
     Some(Fix::advice(format!("for one more Pod, raise ResourceQuota {quota} to {sums}")))
+}
+
+/// A quota on a resource requires all containers to state it.
+fn state_resources(message: &str) -> Option<Fix> {
+    let (_, missing) = message.strip_prefix("failed quota: ")?.split_once(": must specify ")?;
+    Some(Fix::advice(format!("set {}", missing.replace(" for: ", " in the container "))))
 }

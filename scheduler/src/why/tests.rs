@@ -100,3 +100,29 @@ fn counting_replicas_leaves_the_cluster_unchanged() {
         );
     }
 }
+
+#[test]
+fn a_suggestion_promises_only_what_was_tried() {
+    let mut state = cluster(json!({}));
+    state.set_node(node("c", json!({}), json!({"unschedulable": true})), Instant::now());
+    let suggest = |pod, obstacles| {
+        let answer = explain(&state.cluster, fixed(&Fixed(None)), &info(pod), obstacles);
+        answer.suggestion.map(|one| (one.fix.description, one.verified))
+    };
+    let (plain, obstacle) = (pod("p", json!({})), || Finding::new("blocked"));
+    assert_eq!(suggest(plain.clone(), vec![obstacle()]), None, "uncordoning c would not help");
+    assert_eq!(
+        suggest(plain, vec![obstacle().with(Fix::advice("wait"))]),
+        Some(("wait".into(), false))
+    );
+    let member = asking("p", "2", json!({"schedulingGroup": {"podGroupName": "g"}}));
+    assert!(!suggest(member, Vec::new()).unwrap().1);
+    let claiming = pod("p", json!({"resourceClaims": [{"name": "a", "resourceClaimName": "b"}]}));
+    assert_eq!(suggest(claiming, Vec::new()), Some(("create the ResourceClaim b".into(), false)));
+}
+
+#[test]
+fn a_quota_that_requires_requests_has_a_fix() {
+    let finding = template::refusal("failed quota: q: must specify requests.cpu for: web");
+    assert_eq!(finding.fix.unwrap().description, "set requests.cpu in the container web");
+}
