@@ -5,6 +5,7 @@ pub(crate) mod sources;
 use anyhow::{Context, Result, ensure};
 use backup::history::{Difference, Entry, Version, describe, recent::Objects};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 use self::sources::Sources;
 use crate::terminal::{self, Output};
@@ -31,6 +32,9 @@ pub(crate) struct Args {
     /// Show the values of a Secret.
     #[arg(long)]
     show_secrets: bool,
+    /// Show the values of changed status fields, not only their names.
+    #[arg(long)]
+    show_status: bool,
     /// Don't read backups.
     #[arg(long)]
     no_backups: bool,
@@ -78,7 +82,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "{:#}",
             json!({"versions": entries, "completeFromRevision": oldest})
         )),
-        (None, Output::Text) => print_entries(&entries, oldest),
+        (None, Output::Text) => print_entries(&entries, oldest, args.show_status),
     }
     Ok(())
 }
@@ -117,7 +121,7 @@ fn print_object(entries: &[Entry], revision: i64) -> Result<()> {
     Ok(())
 }
 
-fn print_entries(entries: &[Entry], complete_from: i64) {
+fn print_entries(entries: &[Entry], complete_from: i64, shows_status: bool) {
     terminal::line(format!("{:<16} {:<25} {:<8} WRITER", "REVISION", "TIME", "CHANGE"));
     for entry in entries {
         let (revision, time) = (entry.revision, entry.time.as_deref().unwrap_or("-"));
@@ -133,11 +137,29 @@ fn print_entries(entries: &[Entry], complete_from: i64) {
             "{revision:<16} {time:<25} {:<8} {writers}{backup}",
             operation.as_str().unwrap_or_default()
         ));
-        print_differences(&entry.differences);
+        // The progress that controllers report would bury the changes of users.
+        let (shown, named): (Vec<_>, Vec<_>) = entry
+            .differences
+            .iter()
+            .cloned()
+            .partition(|one| shows_status || status_field(one).is_none());
+        print_differences(&shown);
+        let fields: BTreeSet<_> = named.iter().filter_map(status_field).collect();
+        if !fields.is_empty() {
+            terminal::line(format!(
+                "    status: {}",
+                printable(&Vec::from_iter(fields).join(", "))
+            ));
+        }
     }
     if entries.first().is_some_and(|first| first.revision <= complete_from) {
         terminal::note(format!("note: versions before revision {complete_from} may be missing"));
     }
+}
+
+/// The field of `status` that a difference is in.
+fn status_field(difference: &Difference) -> Option<&str> {
+    difference.path.strip_prefix("status.")?.split(['.', '[']).next()
 }
 
 pub(crate) fn print_differences(differences: &[Difference]) {

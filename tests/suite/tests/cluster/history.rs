@@ -159,6 +159,7 @@ mod slow {
             tokio::process::Command::new("sh").args(["-c", &compact]).status().await?.success()
         );
         let history = trireme(&cluster, "history deploy/web -n shop").await?;
+        assert!(history.contains("    status: ") && !history.contains("    status."), "{history}");
         assert!(history.contains("kubectl-create (backup of "), "{history}");
         let restored = trireme(&cluster, &restore).await?;
         assert!(
