@@ -47,7 +47,7 @@ async fn the_cluster_of_the_guide_runs_a_pod_after_the_loss_of_a_member() -> Res
     let mut members = Vec::new();
     for number in 1..=3 {
         let member =
-            machine_with(&format!("s{number}"), number, "store/{ca.crt,member.crt,member.key}")
+            machine_with(&format!("store{number}"), number, "store/{ca.crt,member.crt,member.key}")
                 .await?;
         start(&member, &store).await?;
         members.push(member);
