@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use client::{Client, ListOptions};
 use harness::{Cluster, Options, binary};
 use k8s_openapi::api::core::v1::Namespace;
+use planted::Proxies;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -48,27 +49,26 @@ async fn namespaces(client: &Client) -> Result<Vec<String>> {
     live.map(|one| one.metadata.name.context("no name")).collect()
 }
 
+fn one_master(runtime: &'static str) -> Options {
+    Options { masters: 1, nodes: 2, runtime, ..Options::default() }.with_upstream_profile()
+}
+
 #[tokio::test]
-async fn a_drill_kills_the_leader_but_never_the_quorum() -> Result<()> {
-    let mut cluster = Cluster::isolated(Options::simulated(1).with_upstream_profile()).await?;
-    let kill = "{fault: kill, target: store-leader, duration: 1s}";
-    let both = format!("{kill}, {{fault: kill, target: host/master-1+master-2}}");
-    let refused = expect(&mut drill(&cluster, &both)?, 2, "would cost the quorum").await?;
-    assert_eq!(column(&refused["steps"], "status"), ["planned", "refused"]);
-    let page = cluster.dir().join("drill.html");
-    let report =
-        expect(drill(&cluster, kill)?.arg("--report").arg(&page), 0, "nothing was lost").await?;
+async fn a_drill_with_commands_passes_reports_and_cleans_up() -> Result<()> {
+    let mut cluster = Cluster::isolated(one_master("simulated")).await?;
+    let (proxies, page) = (Proxies::start(&cluster, None).await?, cluster.dir().join("drill.html"));
+    let mut command = proxies.drill("{fault: cut, target: host/c, duration: 2s}")?;
+    command.args(["--yes", "--skip-probe=address,scheduling,controllers", "--report"]).arg(&page);
+    let report = expect(&mut command, 0, "c was unavailable").await?;
     assert_eq!(report["verdict"], "passed");
-    assert_eq!(column(&report["checks"], "status")[..4], ["passed"; 4]);
-    let probes = column(&report["steps"][0]["pauses"], "probe");
-    assert_eq!(probes, ["writes", "address", "watches", "scheduling", "controllers"]);
+    assert_eq!(column(&report["steps"][0]["pauses"], "probe"), ["writes", "watches"]);
     assert!(std::fs::read_to_string(page)?.contains("<svg"));
     assert!(namespaces(&cluster.client()?).await?.is_empty());
     cluster.stop().await
 }
 
 mod slow {
-    use super::planted::{Bug, Proxies};
+    use super::planted::Bug;
     use super::*;
     use drill::{faults::Process, target::Target};
     use harness::{Load, Slot, repository_file, until};
@@ -77,8 +77,24 @@ mod slow {
     use requirements::require;
     use serde_json::json;
 
-    fn one_master(runtime: &'static str) -> Options {
-        Options { masters: 1, nodes: 2, runtime, ..Options::default() }.with_upstream_profile()
+    #[tokio::test]
+    async fn a_drill_kills_the_leader_but_never_the_quorum() -> Result<()> {
+        let mut cluster = Cluster::isolated(Options::simulated(1).with_upstream_profile()).await?;
+        let kill = "{fault: kill, target: store-leader, duration: 1s}";
+        let both = format!("{kill}, {{fault: kill, target: host/master-1+master-2}}");
+        let refused = expect(&mut drill(&cluster, &both)?, 2, "would cost the quorum").await?;
+        assert_eq!(column(&refused["steps"], "status"), ["planned", "refused"]);
+        let page = cluster.dir().join("drill.html");
+        let report =
+            expect(drill(&cluster, kill)?.arg("--report").arg(&page), 0, "nothing was lost")
+                .await?;
+        assert_eq!(report["verdict"], "passed");
+        assert_eq!(column(&report["checks"], "status")[..4], ["passed"; 4]);
+        let probes = column(&report["steps"][0]["pauses"], "probe");
+        assert_eq!(probes, ["writes", "address", "watches", "scheduling", "controllers"]);
+        assert!(std::fs::read_to_string(page)?.contains("<svg"));
+        assert!(namespaces(&cluster.client()?).await?.is_empty());
+        cluster.stop().await
     }
 
     #[tokio::test]
