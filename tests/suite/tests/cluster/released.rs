@@ -130,6 +130,14 @@ async fn check_store(commit: &str, dir: &Path) -> Result<()> {
     Ok(store.kill().await?)
 }
 
+/// Whether a rule names only kinds that no release has had. An upgrade adds such rules to the default roles.
+fn is_for_new_kinds(rule: &Value) -> bool {
+    let is_new = |name: &Value| {
+        matches!(name.as_str(), Some("podgroups" | "podgroups/status" | "workloads"))
+    };
+    rule["resources"].as_array().is_some_and(|names| names.iter().all(is_new))
+}
+
 /// Whether a value still has everything of a released one. Objects of the system may have gained fields.
 fn contains(now: &Value, released: &Value) -> bool {
     match (now, released) {
@@ -186,8 +194,11 @@ async fn check_masters(commit: &str) -> Result<()> {
         let found = found.with_context(|| format!("{kind} {name} is missing"))?;
         assert_eq!(found["metadata"]["uid"], object[3], "{kind} {name}");
         for (field, value) in object[4].as_object().into_iter().flatten() {
-            let now = &found[field];
-            assert!(contains(now, value), "{kind} {name}: {field} was {value}, is {now}");
+            let mut now = found[field].clone();
+            if let ("rules", Value::Array(rules)) = (field.as_str(), &mut now) {
+                rules.retain(|rule| !is_for_new_kinds(rule));
+            }
+            assert!(contains(&now, value), "{kind} {name}: {field} was {value}, is {now}");
         }
     }
     let leases = kubectl.stdout(&["get", "leases", "-n", "kube-system", "-o", "name"]).await?;
