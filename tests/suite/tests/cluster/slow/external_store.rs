@@ -41,7 +41,7 @@ async fn the_cluster_of_the_guide_runs_a_pod_after_the_loss_of_a_member() -> Res
         let machine = site.machine(name, 1, number).await?;
         install(&machine, Some(master)).await?;
         let archive = master.run(&format!("tar -cC /var/lib/trireme {files} | base64")).await?;
-        machine.pipe("base64 -d | tar -xC /var/lib/trireme", &archive).await?;
+        machine.pipe("(base64 -d | tar -xC /var/lib/trireme)", &archive).await?;
         anyhow::Ok(machine)
     };
     let mut members = Vec::new();
