@@ -36,6 +36,7 @@ class Suite:
     uses_node_paths: bool = False
     # Expression of the names of tests that are left out.
     skipped: str = ""
+    is_serial: bool = False
 
 
 SUITES = {
@@ -49,6 +50,8 @@ SUITES = {
     "gangs": Suite(
         "FeatureGate: containsAny GenericWorkload",
         files=("scheduling/gang_scheduling.go", "scheduling/workload.go", "scheduling/workload_aware_preemption.go"),
+        # Three tests without [Serial] add and remove the same extended resource, each on a random node.
+        is_serial=True,
     ),
     "dra": Suite(
         "DRA && !Conformance && !(Feature: containsAny OffByDefault)",
@@ -135,7 +138,8 @@ def run_suite(context: Context, name: str) -> collections.Counter[str]:
         for node in ("node-1", "node-2") if suite.uses_node_paths else ():
             nodes.enter_context(with_own_var(cluster, node))
         conformance_registry.serve(images(context.cache), Path(cluster.directory))
-        limits = [f"--procs={context.arguments.processes}", f"--timeout={context.arguments.minutes}m"]
+        processes = 1 if suite.is_serial else context.arguments.processes
+        limits = [f"--procs={processes}", f"--timeout={context.arguments.minutes}m"]
         tests = start(context, [*limits, *selection], [f"--kubeconfig={cluster.environment['KUBECONFIG']}"])
         follow(context, tests, cluster, suite)
     specs = read_report(context)
