@@ -35,9 +35,17 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         });
         return Ok(());
     };
-    if !args.end {
-        return execute(id).await;
+    let outcome = if args.end { end_abandoned(id).await } else { execute(id).await };
+    // Without systemd this process shares the log of a service, where a final `error:` counts as that service's.
+    if let Err(error) = outcome {
+        tracing::error!(error = format!("{error:#}"), "fault of a drill not completed");
+        std::process::exit(1);
     }
+    Ok(())
+}
+
+/// Ends a fault that its executor has left behind.
+async fn end_abandoned(id: u32) -> Result<()> {
     if Injection::end(Some(id)).await? {
         Orders::open(&[])?
             .report(id, Progress::Failed("`trireme fault` was killed".to_owned()))
