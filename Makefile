@@ -34,7 +34,7 @@ build: setup-build ## Build the binary
 dev: setup-dev build ## Run a local cluster with 3 masters and 2 nodes until Ctrl-C (MASTERS=n NODES=n DATA_DIR=dir)
 	@$(TOOLS)/bin/trireme dev --masters $(MASTERS) --nodes $(NODES) --data-dir $(DATA_DIR) $(DEV_FLAGS)
 drill: setup-dev build ## Make hosts of a new local cluster fail, and write the report drill.html (DRILL_FLAGS=…)
-	@DEV_FLAGS='--masters $(MASTERS) --nodes $(NODES) $(DEV_FLAGS)' scripts/drill.sh $(BIN) --interval 50ms --report drill.html $(DRILL_FLAGS)
+	@DEV_FLAGS='--masters $(MASTERS) --nodes $(NODES) $(DEV_FLAGS)' scripts/drill.sh $(BIN) --interval 200ms --report drill.html $(DRILL_FLAGS)
 
 test: setup ## Run lints, unit tests and the suite on real clusters; without root, those that can run (STAGES=names)
 	@$(RUNNER) $(STAGES)
