@@ -9,7 +9,7 @@
 
 use crate::{Config, Error, Tls};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::path::{Path, PathBuf};
 use url::Url;
 
@@ -20,10 +20,18 @@ struct File {
     #[serde(rename = "apiVersion")]
     api_version: String,
     kind: String,
+    #[serde(deserialize_with = "list")]
     clusters: Vec<Named<Cluster>>,
+    #[serde(deserialize_with = "list")]
     users: Vec<Named<User>>,
+    #[serde(deserialize_with = "list")]
     contexts: Vec<Named<Context>>,
     current_context: String,
+}
+
+/// kubectl writes an empty list as `null`.
+fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(input: D) -> Result<Vec<T>, D::Error> {
+    Ok(Option::<Vec<T>>::deserialize(input)?.unwrap_or_default())
 }
 
 /// Entry of `clusters`, `users` or `contexts`.
@@ -332,5 +340,11 @@ users: [{name: u, user: {client-certificate: u.pem, client-key: /keys/u.key}}]
         assert_eq!(files.ca.as_deref(), Some(Path::new("/etc/kube/ca.pem")));
         assert_eq!(files.key.as_deref(), Some(Path::new("/keys/u.key")));
         assert!(read("current-context: x", Path::new("")).is_err());
+    }
+
+    #[test]
+    fn null_is_an_empty_list() {
+        let file = parse("clusters: null\ncontexts: null\nusers: null\n").unwrap();
+        assert!(file.clusters.is_empty() && file.contexts.is_empty() && file.users.is_empty());
     }
 }
