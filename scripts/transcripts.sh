@@ -85,7 +85,7 @@ case $file in
       sleep 1
     done ;;
   # A default StorageClass would bind claims that are pending in the recordings.
-  cluster/*) start --server-flag=--allocate-node-cidrs=false --server-flag=--disable=dns,local-storage ;;
+  cluster/*) start --cloud-provider=none --server-flag=--allocate-node-cidrs=false --server-flag=--disable=dns,local-storage ;;
   *) start --components store,apiserver ;;
 esac
 python3 "$tests/transcripts/check.py" "$file" "$work/kubeconfig" "$kubectl" "$out"
