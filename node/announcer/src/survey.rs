@@ -41,6 +41,13 @@ impl Interface {
         self.link.has(address)
     }
 
+    /// Updates the neighbours' caches for the machine's own address. Needs `CAP_NET_RAW`.
+    pub fn announce_own_address(&self) -> io::Result<()> {
+        let own = self.subnet.addr();
+        let socket = PacketSocket::open(&self.link, if own.is_ipv4() { ARP } else { IPV6 })?;
+        neighbour::announcements(self.link.mac, own).iter().try_for_each(|frame| socket.send(frame))
+    }
+
     /// Whether another machine of the segment responds for an address within 300 ms. Needs `CAP_NET_RAW`.
     pub fn has_neighbour(&self, address: IpAddr) -> io::Result<bool> {
         let socket = PacketSocket::open(&self.link, if address.is_ipv4() { ARP } else { IPV6 })?;

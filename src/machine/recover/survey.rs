@@ -93,6 +93,12 @@ async fn callers(own: IpAddr) -> BTreeSet<String> {
     if !Service::Server.is_running()
         && let Ok(listener) = TcpListener::bind((own, PEER_PORT)).await
     {
+        // Neighbours would send to the hardware address of the lost machine for up to a minute.
+        if let Ok(Some(interface)) = announcer::Interface::around(own, Some(own))
+            && let Err(error) = interface.announce_own_address()
+        {
+            tracing::warn!(address = %own, %error, "address not announced");
+        }
         let accepting = async {
             while hosts.len() < MAX_CALLERS
                 && let Ok((_, caller)) = listener.accept().await
