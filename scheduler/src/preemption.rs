@@ -214,9 +214,10 @@ fn uids(pods: &[Arc<PodInfo>]) -> HashSet<String> {
     pods.iter().map(|one| one.uid.clone()).collect()
 }
 
-/// Sort key that puts the most important Pod first: by priority, then by age.
-pub(crate) fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, String) {
-    (Reverse(pod.priority), start_time(pod), pod.uid.clone())
+/// Sort key that puts the most important Pod first: by priority, then by age. The name decides last: a uid would
+/// leave it to chance which Pod a disruption budget protects.
+pub(crate) fn importance(pod: &PodInfo) -> (Reverse<i32>, Option<Timestamp>, Timestamp, String) {
+    (Reverse(pod.priority), start_time(pod), pod.created, pod.key())
 }
 
 fn start_time(pod: &PodInfo) -> Option<Timestamp> {
