@@ -31,7 +31,7 @@ use crate::fields;
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Compare, Error, Event, Item, Outcome, Shared, Txn, keys};
 
-/// Seconds until a session expires.
+/// Seconds until a session expires. The store raises it to its shortest lease, which is 2 s by default.
 const TTL: i64 = 1;
 /// Seconds until the session of a slow process expires: one that has lost two sessions within [`SLOW_PERIOD`].
 const SLOW_TTL: i64 = 10;

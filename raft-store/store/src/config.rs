@@ -200,12 +200,9 @@ impl Config {
     /// number, so it comes from etcd's default election timeout unless one is configured.
     pub(crate) fn min_ttl(&self) -> i64 {
         let is_default = self.election == consensus::DEFAULT_ELECTION;
-        min_ttl(if is_default { ETCD_ELECTION_TIMEOUT } else { self.election })
-    }
-
-    /// Shortest lease of this process itself, from the real election timeout.
-    pub(crate) fn min_session_ttl(&self) -> i64 {
-        min_ttl(self.election)
+        let election = if is_default { ETCD_ELECTION_TIMEOUT } else { self.election };
+        let millis = election.as_millis() * 3 / 2;
+        i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
     }
 
     /// Database quota in bytes; `None` is no quota.
@@ -242,11 +239,6 @@ impl Config {
             ..consensus::Config::new(self.id(), &self.name, dir, self.listen_peer.clone())
         }
     }
-}
-
-fn min_ttl(election: Duration) -> i64 {
-    let millis = election.as_millis() * 3 / 2;
-    i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
 }
 
 #[cfg(test)]

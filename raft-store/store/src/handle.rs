@@ -188,15 +188,6 @@ impl Handle {
 
     /// Grants a lease of `ttl` seconds; for id 0 the store chooses one.
     pub async fn lease_grant(&self, ttl: i64, id: i64) -> Result<LeaseGrantResponse, Error> {
-        self.grant(ttl.max(self.inner.leases.min_ttl), id).await
-    }
-
-    /// Grants a lease that may be shorter than etcd's minimum, for a holder that has no connection to restore.
-    pub async fn session_grant(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
-        self.grant(ttl.max(self.inner.leases.min_session_ttl), 0).await
-    }
-
-    async fn grant(&self, ttl: i64, id: i64) -> Result<LeaseGrantResponse, Error> {
         let identity = self.identify_user().await?;
         if ttl > MAX_TTL_SECONDS {
             return Err(Error::LeaseTtlTooLarge);

@@ -160,7 +160,7 @@ fn assemble(
             consensus.clone(),
             read_barrier.clone(),
         ),
-        leases: LeaseClient::new(consensus.clone(), proposer.clone(), &config),
+        leases: LeaseClient::new(consensus.clone(), proposer.clone(), config.min_ttl()),
         authentication: Authentication::new(
             machine.clone(),
             consensus.clone(),

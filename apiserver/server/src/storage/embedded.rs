@@ -194,7 +194,7 @@ impl Storage for Embedded {
 
     async fn lease(&self, seconds: i64) -> Result<i64, Error> {
         let grant = |seconds| async move {
-            Ok(self.handle.session_grant(seconds).await.map_err(repeatable)?.id)
+            Ok(self.handle.lease_grant(seconds, 0).await.map_err(repeatable)?.id)
         };
         self.lease.get(seconds, grant).await
     }

@@ -14,7 +14,6 @@ use super::lessor::{renew_request, time_to_live_request};
 use crate::{
     Error,
     auth::Identity,
-    config::Config,
     pending::Applied,
     proposals::{Proposer, mismatched_result},
 };
@@ -23,23 +22,13 @@ use crate::{
 pub(crate) struct LeaseClient {
     consensus: consensus::Handle,
     proposer: Arc<Proposer>,
-    /// Shortest lease of a client, and of this process, in seconds.
-    pub(crate) min_ttl: i64,
-    pub(crate) min_session_ttl: i64,
+    /// Shortest lease, in seconds.
+    min_ttl: i64,
 }
 
 impl LeaseClient {
-    pub(crate) fn new(
-        consensus: consensus::Handle,
-        proposer: Arc<Proposer>,
-        config: &Config,
-    ) -> Self {
-        Self {
-            consensus,
-            proposer,
-            min_ttl: config.min_ttl(),
-            min_session_ttl: config.min_session_ttl(),
-        }
+    pub(crate) fn new(consensus: consensus::Handle, proposer: Arc<Proposer>, min_ttl: i64) -> Self {
+        Self { consensus, proposer, min_ttl }
     }
 
     /// Grants a lease; without an `id`, chooses a random free one.
@@ -49,6 +38,7 @@ impl LeaseClient {
         ttl: i64,
         id: Option<i64>,
     ) -> Result<LeaseGrantResponse, Error> {
+        let ttl = ttl.max(self.min_ttl);
         loop {
             // Positive, because etcd's tools print lease ids as positive numbers.
             let random = || (stdx::simulated::random() >> 1).cast_signed().max(1);

@@ -29,7 +29,6 @@ async fn an_expired_lease_is_gone_and_its_keys_are_deleted() {
     assert_eq!(handle.lease_keep_alive(lease.id).await, Err(Error::LeaseNotFound));
     assert_eq!(handle.lease_time_to_live(lease.id, false).await.unwrap().ttl, -1);
     assert!(handle.lease_leases().is_empty());
-    assert_eq!(handle.session_grant(1).await.unwrap().ttl, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
