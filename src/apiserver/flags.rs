@@ -281,7 +281,10 @@ impl ApiFlags {
             name.clone(),
             cert_dir.with_file_name("kubelet.conf"),
         );
-        stdx::task::spawn("control-plane-label", async move { shutdown.guard(label).await });
+        stdx::task::spawn(
+            "control-plane-label",
+            async move { shutdown.guard(Box::pin(label)).await },
+        );
         let bound = Some(self.bind_address).filter(|ip| !ip.is_unspecified());
         let api =
             SocketAddr::new(bound.unwrap_or(server.config.advertise_address), self.secure_port);
