@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 TEST = re.compile(r"^test (\S+)(?: - should panic)? \.\.\. (ok|FAILED)\b", re.MULTILINE)
 TOTALS = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed", re.MULTILINE)
+LONG = re.compile(r"test (\S+) has been running for over")
 # Written by tests/requirements, possibly in the middle of another test's line.
 SKIP = re.compile(r"SKIPPED (\S+): needs (.+)")
 
@@ -40,6 +41,9 @@ def parse(program: str, output: str, exit_code: int) -> Result:
     if totals := TOTALS.match(output.rstrip().rpartition("\n")[2]):
         passed = int(totals[1])
         failed += [f"{program} (see its output)"] * (int(totals[2]) - len(failed))
+    elif exit_code != 0:
+        ended = {name for name, _ in tests}
+        failed += [f"{program} {name} (did not end)" for name in LONG.findall(output) if name not in ended]
     if exit_code != 0 and not failed:
         failed = [f"{program} (exit code {exit_code})"]
     skipped = {f"{program} {name}": need for name, need in SKIP.findall(output)}

@@ -28,6 +28,10 @@ class Runner(unittest.TestCase):
     def test_a_program_that_hangs_fails(self):
         self.assertEqual(run("exec sleep 60", minutes=0.001).failed, ["sample (exit code 124)"])
 
+    def test_a_test_that_hangs_is_named(self):
+        long = "".join(f"test {name} has been running for over 60 seconds\n" for name in "ab")
+        self.assertEqual(run(f"echo '{long}test a ... ok'; exit 124"), Result(1, ["sample b (did not end)"]))
+
     def test_a_filter_that_matches_nothing_fails(self):
         nothing = run("echo 'test result: ok. 0 passed; 0 failed;'")
         self.assertEqual(judge("suite", nothing, allow_skips=True).failed, ["suite (no test ran)"])
