@@ -33,6 +33,8 @@ has_rust() {
     printf '%s\n' "$RUST_VERSION" "$version" | sort -C -V
 }
 
+has_web_linters() { cmp -s scripts/web-linters/package-lock.json "$tools/web-linters/installed.json"; }
+
 # Sets `required` and `optional` to the Debian packages of what is missing.
 find_missing() {
   required=() optional=()
@@ -53,6 +55,7 @@ find_missing() {
   fi
   if is_for test; then
     python3 -c 'import ensurepip' 2>/dev/null || optional+=(python3-venv)
+    has_web_linters || has npm || optional+=(npm)
     has openssl || optional+=(openssl)
     has bzip2 || optional+=(bzip2)
     has xz || optional+=(xz-utils)
@@ -62,6 +65,7 @@ find_missing() {
   fi
   if is_for test && is_root; then
     [ -x /usr/lib/cni/bridge ] || optional+=(containernetworking-plugins)
+    has chromium || optional+=(chromium)
     has iptables || optional+=(iptables)
     # For the unpacked crun and dockerd.
     has_library libyajl.so.2 || optional+=(libyajl2)
@@ -146,6 +150,24 @@ install_linters() {
     cp scripts/linters.txt "$tools/linters/"
 }
 
+# Both are native programs: only npm itself needs Node, of any version that Debian has.
+install_web_linters() (
+  echo "==> installing tsc and Biome"
+  has npm && install -D -m 644 -t "$tools/web-linters" scripts/web-linters/package{,-lock}.json &&
+    cd "$tools/web-linters" && npm ci --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error || exit
+  local programs=("$PWD"/node_modules/{@typescript/typescript-linux-*/lib/tsc,@biomejs/cli-linux-*64/biome})
+  # They are optional dependencies, whose failed download npm ignores.
+  [ -x "${programs[0]}" ] && [ -x "${programs[1]}" ] && ln -sfr -t ../bin "${programs[@]}" && cp package-lock.json installed.json
+)
+
+# Playwright brings its own Node, and downloads no browser.
+install_playwright() {
+  echo "==> installing Playwright"
+  python3 -m venv --clear "$tools/playwright" &&
+    "$tools/playwright/bin/pip" install -q -r tests/dashboard/requirements.txt &&
+    cp tests/dashboard/requirements.txt "$tools/playwright/"
+}
+
 # Clones share the target directory, and Cargo compares only times: it would take another clone's newer build for ours.
 claim_target_directory() {
   if [ -f "$tools/checkout" ] && [ "$(cat "$tools/checkout")" != "$(pwd -P)" ]; then
@@ -170,8 +192,10 @@ if is_for test; then
   provide docker-registry bin/docker-registry
   provide appc-spec bin/actool
   cmp -s scripts/linters.txt "$tools/linters/linters.txt" || install_linters || echo "note: the linters were not installed" >&2
+  has_web_linters || install_web_linters || echo "note: going on without tsc and Biome" >&2
 fi
 if is_for test && is_root; then
+  cmp -s {tests/dashboard,"$tools/playwright"}/requirements.txt || install_playwright || echo "note: going on without Playwright" >&2
   provide prometheus bin/prometheus
   provide crun bin/crun
   provide runsc bin/runsc

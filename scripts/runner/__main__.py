@@ -15,9 +15,9 @@ SUITE_ALONE = ["-p", "trireme", "-p", "suite", "--bins", "--test", "cluster"]
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("stages", nargs="*", metavar="STAGE", help=f"{', '.join(FULL)} [default: up to suite]")
+    parser.add_argument("stages", nargs="*", metavar="STAGE", help=f"{', '.join(FULL)} [default: up to dashboard]")
     parser.add_argument("--full", action="store_true", help="run all stages by default")
-    parser.add_argument("--only", help="in unit and suite, run the tests whose names contain this, slow ones too")
+    parser.add_argument("--only", help="in unit, suite and dashboard: the tests whose names contain this, slow too")
     options = parser.parse_args()
     names = options.stages or list(FULL if options.full else QUICK)
     if unknown := [name for name in names if name not in FULL]:

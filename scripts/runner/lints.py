@@ -1,4 +1,4 @@
-"""Formatter, linters and type checker for Rust, Python and shell."""
+"""Formatter, linters and type checker for Rust, Python, shell and JavaScript."""
 
 import os
 from pathlib import Path
@@ -25,6 +25,8 @@ def run() -> Result:
             check("ruff", "ruff", "check", "--quiet", "--no-cache", *python),
             check("mypy", "mypy", "--strict", "--no-error-summary", "--cache-dir", TARGET / "mypy", *typed),
             check("shellcheck", "shellcheck", ".ci/run", *scripts(".sh")),
+            check("tsc", "tsc", "--project", "addons/dashboard"),
+            check("biome", "biome", "ci", "--error-on-warnings", "--colors=off"),
             check("clippy", "make", "--silent", "clippy"),
         ]
     )

@@ -68,7 +68,7 @@ def summary(stages: list[tuple[str, float, Result]]) -> str:
         lines += sorted(f"  {name}" for name, missing in whole.skipped.items() if missing == need)
     if whole.failed:
         lines += ["failed:", *(f"  {name}" for name in whole.failed)]
-    lines += [f"{name:<12}{seconds:6.0f} s   {result}" for name, seconds, result in stages]
+    lines += [f"{name:<14}{seconds:6.0f} s   {result}" for name, seconds, result in stages]
     seconds = sum(seconds for name, seconds, _ in stages if name != "build")
     lines += [f"{'FAILED' if whole.failed else 'ok'}: {whole} in {seconds:.0f} s after the build"]
     return "\n".join(lines)

@@ -69,6 +69,11 @@ def script(name: str, path: str, *arguments: str) -> Result:
     return Program(name, ROOT / path, environment={"TRIREME": BINARY}).run(*arguments, minutes=360)
 
 
+def dashboard(*arguments: str) -> Result:
+    program = Program("dashboard/browser", ROOT / "tests/dashboard/run.py", environment={"TRIREME": BINARY})
+    return program.run(*arguments, minutes=60 if arguments else 15)
+
+
 Stage = Callable[[Selection], Result]
 QUICK: dict[str, Stage] = {
     "lints": lambda _: lints.run(),
@@ -76,11 +81,13 @@ QUICK: dict[str, Stage] = {
     "unit": unit,
     "scripts": scripts,
     "suite": suite,
+    "dashboard": lambda tests: dashboard(*(tests.only or "").split()),
 }
 FULL: dict[str, Stage] = QUICK | {
     "oracles": oracles,
     "slow-unit": lambda tests: unit(replace(tests, only=SLOW)),
     "slow-suite": lambda tests: suite(replace(tests, only=SLOW)),
+    "slow-dashboard": lambda _: dashboard("--slow"),
     "seeds": seeds,
     "recordings": lambda _: script("recordings", "scripts/transcripts.sh", BINARY),
     "clients": lambda _: script("clients", "tests/clients/run.py", "--skip", "vm", "--skip", "conformance"),

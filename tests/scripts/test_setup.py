@@ -70,6 +70,17 @@ class Setup(unittest.TestCase):
         self.assertRegex(output, "ran apt-get .* install .* runc")
         self.assertNotRegex(output, "ran apt-get .* install .* docker-registry")
 
+    def test_only_tests_need_node_and_a_browser(self):
+        self.stub("python3", "false")
+        self.assertRegex(self.output("scripts/setup.sh", "test"), "ran apt-get .* install .* npm .* chromium")
+        for purpose in ["build", "dev", "package"]:
+            self.assertNotRegex(self.output("scripts/setup.sh", purpose), "npm|chromium|Playwright")
+
+    def test_web_linters_that_npm_left_out_are_named(self):
+        self.stub("python3", "false")
+        self.stub("npm", "")
+        self.assertIn("going on without tsc and Biome", self.output("scripts/setup.sh", "test"))
+
     def test_a_kubectl_with_a_wrong_checksum_is_not_installed(self):
         (self.home / "download").write_text("0" * 64)
         self.assertIn("going on without kubectl", self.output("scripts/setup.sh", "dev"))
