@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 
 NAMES = ("licen", "copying", "notice", "unlicense")
+VENDOR = pathlib.Path(__file__).resolve().parent.parent / "addons/dashboard/web/vendor"
 
 
 def main() -> None:
@@ -23,8 +24,20 @@ def main() -> None:
             users[path.read_text(errors="replace").strip()].append(name)
         if not texts:
             users[f"No licence file; {package['repository'] or 'crates.io'}"].append(name)
+    for name, text in dashboard_libraries():
+        users[text].append(name)
     for text, names in sorted(users.items(), key=lambda item: item[1]):
         print("\n".join(dict.fromkeys(names)), text, "-" * 80, sep="\n\n")
+
+
+def dashboard_libraries() -> list[tuple[str, str]]:
+    """Returns the name and licence text of each library in the dashboard's page."""
+    return [
+        (f"{name} {library['version']} ({library['licence']})", (VENDOR / path).read_text().strip())
+        for name, library in json.loads((VENDOR / "manifest.json").read_text()).items()
+        for path in library["files"]
+        if pathlib.Path(path).name.lower().startswith(NAMES)
+    ]
 
 
 if __name__ == "__main__":
