@@ -1,0 +1,96 @@
+// Login and logout.
+//
+// The secret of `trireme dashboard` ends with that process, and all tabs share it. In the addon it is the user's
+// own token, which is kept no longer than the tab.
+import { request, secret } from "./api.js";
+import { createStore, useStore } from "./store.js";
+
+/** @import {Failure} from "./api.js" */
+/**
+ * @typedef {{user: string, groups: string[], namespace: string, cluster: string, version: string}} Session
+ * @typedef {{phase: "starting" | "in"} | {phase: "out", mode: string, reason?: string}
+ *   | {phase: "failed", error: Failure}} Login
+ */
+
+const KEY = "trireme.session";
+const RETRY_MS = 3000;
+
+export const login = createStore(/** @type {Login} */ ({ phase: "starting" }));
+export const session = createStore(
+  /** @type {Session} */ ({ user: "", groups: [], namespace: "", cluster: "", version: "" }),
+);
+let mode = "";
+
+export function useSession() {
+  return useStore(session);
+}
+
+/** Logs in with the URL's one-time token or the stored secret. */
+export function startSession() {
+  secret.listen(() => {
+    if (secret.get() || login.get().phase !== "in") return;
+    login.set({ phase: "out", mode, reason: "Your session has ended. Sign in again." });
+  });
+  addEventListener("hashchange", () => {
+    if (location.hash.startsWith("#token=")) location.reload();
+  });
+  addEventListener("storage", ({ key, newValue }) => {
+    if (key === KEY && (!newValue || login.get().phase !== "in")) location.reload();
+  });
+  const token = new URLSearchParams(location.hash.slice(1)).get("token");
+  if (token) history.replaceState(null, "", location.pathname + location.search);
+  resume(token);
+}
+
+/** @param {string} token */
+export async function signIn(token) {
+  await exchange(token);
+  // After an earlier session, a fresh page leaves nothing of that user's data in memory.
+  if (session.get().user) location.reload();
+  else await resume(null);
+}
+
+export async function signOut() {
+  // The secret is forgotten even if the gateway is gone.
+  await request("/gateway/session", { method: "DELETE", signal: AbortSignal.timeout(RETRY_MS) }).catch(() => undefined);
+  storage().removeItem(KEY);
+  sessionStorage.clear();
+  location.assign("/");
+}
+
+/** @param {string | null} token */
+async function resume(token) {
+  /** @type {string | undefined} */
+  let reason;
+  try {
+    mode ||= (await request("/gateway/info")).mode;
+    // A used link still opens the session that it started. The addon takes no token from a link, which could
+    // put the user into another account.
+    if (token && mode === "local") {
+      await exchange(token).catch((error) => {
+        reason = error.message;
+      });
+    }
+    secret.set(storage().getItem(KEY));
+    if (secret.get()) session.set(await request("/gateway/session"));
+    login.set(secret.get() ? { phase: "in" } : { phase: "out", mode, reason });
+  } catch (thrown) {
+    const error = /** @type {Failure} */ (thrown);
+    if (error.code === 401) {
+      login.set({ phase: "out", mode, reason: reason ?? error.message });
+    } else {
+      login.set({ phase: "failed", error });
+      setTimeout(resume, RETRY_MS, secret.get() ? null : token);
+    }
+  }
+}
+
+/** @param {string} token */
+async function exchange(token) {
+  const response = await request("/gateway/session", { method: "POST", body: { token } });
+  storage().setItem(KEY, response.secret);
+}
+
+function storage() {
+  return mode === "local" ? localStorage : sessionStorage;
+}
