@@ -77,16 +77,13 @@ impl Connector {
                 return probe_on(network.as_ref(), url).await;
             }
             if let Some(path) = path(url) {
-                return probe_socket(path).await;
+                return probe_by(UnixStream::connect(path)).await;
             }
             let Ok(addresses) = resolve(url).await else { return Probe::NoAnswer };
             for address in addresses {
-                match with_timeout(TcpStream::connect(address)).await {
-                    Ok(_) => return Probe::Listening,
-                    Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                        found = Probe::Refused;
-                    }
-                    Err(_) => return Probe::NoAnswer,
+                found = probe_by(TcpStream::connect(address)).await;
+                if found != Probe::Refused {
+                    return found;
                 }
             }
         }
@@ -94,11 +91,13 @@ impl Connector {
     }
 }
 
-/// A Unix socket whose process is gone refuses connections, or has been deleted.
-async fn probe_socket(path: &str) -> Probe {
-    match with_timeout(UnixStream::connect(path)).await {
+async fn probe_by<T>(connecting: impl Future<Output = io::Result<T>>) -> Probe {
+    match with_timeout(connecting).await {
         Ok(_) => Probe::Listening,
         Err(error) => match error.kind() {
+            // The handshake was complete when a dying process closed the port; the next probe is refused.
+            io::ErrorKind::ConnectionReset => Probe::Listening,
+            // The Unix socket of a process that is gone may have been deleted.
             io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => Probe::Refused,
             _ => Probe::NoAnswer,
         },
@@ -112,11 +111,7 @@ fn path(url: &str) -> Option<&str> {
 
 async fn probe_on(network: &dyn Network, url: &str) -> Probe {
     let Ok((host, port)) = host_port(url) else { return Probe::NoAnswer };
-    match with_timeout(network.connect(&host, port)).await {
-        Ok(_) => Probe::Listening,
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Probe::Refused,
-        Err(_) => Probe::NoAnswer,
-    }
+    probe_by(network.connect(&host, port)).await
 }
 
 async fn resolve(url: &str) -> io::Result<Vec<SocketAddr>> {
@@ -139,4 +134,17 @@ pub(crate) fn host_port(url: &str) -> io::Result<(String, u16)> {
     let port = uri.port_u16().ok_or_else(|| invalid(&format!("peer URL {url} has no port")))?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Ok((host.to_owned(), port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_port_that_closes_during_a_probe_has_answered() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let probe = probe_by(TcpStream::connect(listener.local_addr().unwrap()));
+        let (probe, ()) = futures::future::join(probe, async { drop(listener) }).await;
+        assert_ne!(probe, Probe::NoAnswer);
+    }
 }

@@ -69,6 +69,7 @@ async fn the_death_of_a_member_is_reported() {
     cluster.wait_connected().await;
     let mut deaths = cluster.handle(survivor).peer_down();
     cluster.kill(leader).await;
+    wait_until("a death is reported", || !deaths.is_empty()).await;
     assert_eq!(deaths.recv().await.unwrap(), id);
 }
 
