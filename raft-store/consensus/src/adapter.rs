@@ -23,6 +23,7 @@ use tokio::sync::watch;
 
 use crate::{
     Entry, Payload, StateMachine,
+    past_members::PastMembers,
     snapshot::{Checkpoint, blocking},
     types::{self, LogId, RaftPayload, SnapshotMeta, StoredMembership, TypeConfig},
     wire,
@@ -49,6 +50,7 @@ pub(crate) struct Adapter {
     /// Whether openraft has started. While it starts, it asks for a snapshot that it does not need.
     running: Arc<AtomicBool>,
     copies: AtomicU64,
+    past_members: PastMembers,
 }
 
 impl Adapter {
@@ -58,15 +60,17 @@ impl Adapter {
         committed: watch::Receiver<Option<LogId>>,
         scratch: PathBuf,
         running: Arc<AtomicBool>,
+        past_members: PastMembers,
     ) -> Self {
         let copies = AtomicU64::new(0);
-        Self { machine, state: None, applied, committed, scratch, running, copies }
+        Self { machine, state: None, applied, committed, scratch, running, copies, past_members }
     }
 
     fn state(&mut self) -> io::Result<&mut SnapshotMeta> {
         if self.state.is_none() {
             let state = wire::decode_meta(self.machine.meta()?)?;
             self.applied.send_replace(state.last_log_id);
+            self.past_members.record(&state.last_membership);
             self.state = Some(state);
         }
         Ok(self.state.as_mut().expect("loaded just above"))
@@ -83,10 +87,11 @@ impl Adapter {
             last = last.index,
         );
         state.last_log_id = Some(last);
-        if let Some(membership) = batch.membership {
-            state.last_membership = membership;
+        if let Some(membership) = batch.memberships.last() {
+            state.last_membership = membership.clone();
         }
         let meta = wire::applied_state(Some(&last), &state.last_membership).encode_to_vec();
+        batch.memberships.iter().for_each(|one| self.past_members.record(one));
         let (machine, applied) = (self.machine.clone(), self.applied.clone());
         let applying = stdx::task::spawn("consensus-apply", async move {
             span.in_scope(|| machine.apply(batch.entries, meta.into()))?;
@@ -102,8 +107,7 @@ impl Adapter {
 struct Batch {
     entries: Vec<Entry>,
     bytes: usize,
-    /// The last membership among the entries.
-    membership: Option<StoredMembership>,
+    memberships: Vec<StoredMembership>,
 }
 
 impl Batch {
@@ -116,7 +120,7 @@ impl Batch {
             }
             RaftPayload::Membership(membership) => {
                 let members = types::members(&membership);
-                self.membership = Some(StoredMembership::new(Some(log_id), membership));
+                self.memberships.push(StoredMembership::new(Some(log_id), membership));
                 Payload::Membership(members)
             }
         };

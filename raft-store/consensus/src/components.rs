@@ -24,6 +24,7 @@ use crate::{
     log_compaction::LogCompactor,
     membership::MembershipChanges,
     net::link::Links,
+    past_members::PastMembers,
     peers::{PeerEvent, Peers},
     proposals::Proposals,
     read_index::{ReadIndexes, Waiter},
@@ -72,6 +73,7 @@ pub(crate) struct Foundation {
     pub(crate) service: Arc<dyn LeaderService>,
     /// Directory for snapshots in transfer.
     pub(crate) scratch: PathBuf,
+    pub(crate) past_members: PastMembers,
 }
 
 /// Channels between components, for their tasks.
@@ -83,7 +85,7 @@ pub(crate) struct Channels {
 
 impl Components {
     pub(crate) fn new(config: &Config, foundation: Foundation) -> io::Result<(Self, Channels)> {
-        let Foundation { raft, applied, identity, links, log, machine, service, scratch } =
+        let Foundation { raft, applied, identity, links, log, machine, service, scratch, .. } =
             foundation;
         let stop = Shutdown::new();
         let (leadership_in, leadership) = watch::channel(Leadership::of(&raft));
@@ -125,7 +127,7 @@ impl Components {
         let components = Self {
             lifecycle: Lifecycle::new(stop),
             leader,
-            removed: RemovedMembers::load(log.clone(), identity.clone())?,
+            removed: RemovedMembers::load(log.clone(), identity.clone(), foundation.past_members)?,
             proposals,
             read_indexes: Arc::new(read_indexes),
             membership: Arc::new(membership),

@@ -53,6 +53,7 @@ mod log;
 mod log_compaction;
 mod membership;
 mod net;
+mod past_members;
 mod peers;
 mod proposals;
 mod read_index;

@@ -6,11 +6,15 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
-use crate::{identity::Identity, log::LogStore, types::Membership};
+use crate::{
+    identity::Identity,
+    log::LogStore,
+    past_members::PastMembers,
+    types::{self, StoredMembership},
+};
 
 /// Message of the status that rejects a removed member; part of the protocol between members.
 pub(crate) const REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
@@ -22,15 +26,18 @@ pub(crate) struct RemovedMembers {
     log: LogStore,
     identity: Arc<Identity>,
     ids: watch::Sender<Arc<BTreeSet<u64>>>,
-    /// Members as of the last committed membership.
-    members: Mutex<BTreeSet<u64>>,
+    pub(crate) past: PastMembers,
 }
 
 impl RemovedMembers {
     /// Reads the list that [`follow`](Self::follow) has saved.
-    pub(crate) fn load(log: LogStore, identity: Arc<Identity>) -> io::Result<Self> {
+    pub(crate) fn load(
+        log: LogStore,
+        identity: Arc<Identity>,
+        past: PastMembers,
+    ) -> io::Result<Self> {
         let ids = watch::Sender::new(Arc::new(read(&log)?));
-        Ok(Self { log, identity, ids, members: Mutex::default() })
+        Ok(Self { log, identity, ids, past })
     }
 
     /// Rejects a request of a removed member.
@@ -51,19 +58,17 @@ impl RemovedMembers {
         }
     }
 
-    /// Takes a committed membership: members of the one before that are missing now were removed.
-    pub(crate) fn follow(&self, membership: &Membership) {
-        let now: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
-        // A new member replays the memberships from before its addition. In the logs of older versions, an id that they
-        // remove may belong to a member again.
+    /// Takes a committed membership: members of earlier ones that are missing now were removed.
+    pub(crate) fn follow(&self, committed: &StoredMembership) {
+        let now: BTreeSet<u64> = committed.membership().nodes().map(|(id, _)| *id).collect();
         if !now.contains(&self.identity.id()) {
             return;
         }
-        let before = std::mem::replace(&mut *self.members.lock(), now.clone());
+        let before = self.past.before(types::index(committed.log_id().as_ref()));
         let old = self.ids.borrow().clone();
         // An older version may have added a removed id again.
         let ids: BTreeSet<u64> =
-            old.union(&before).filter(|id| !now.contains(id)).copied().collect();
+            old.iter().chain(&before).filter(|id| !now.contains(id)).copied().collect();
         if ids == *old {
             return;
         }

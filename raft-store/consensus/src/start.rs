@@ -36,6 +36,7 @@ use crate::{
     lifecycle::Outcome,
     log::LogStore,
     net::{Factory, link::Links, service},
+    past_members::PastMembers,
     task_group::TaskGroup,
     types::LogId,
 };
@@ -96,11 +97,13 @@ pub async fn start_on<L: Accept>(
     let network = config.environment.network.clone();
     let tasks = TaskGroup::start().map_err(|source| Error::io("starting Raft's task", source))?;
     let links = Arc::new(Links::new(identity.clone(), client_tls, network, tasks));
-    let starting = start_raft(&config, &links, &log, &machine, &scratch);
+    let past_members = PastMembers::new(identity.id());
+    let starting = start_raft(&config, &links, &log, &machine, &scratch, &past_members);
     let (raft, applied) = links.tasks.enter(starting).await?;
     bootstrap::form_cluster(&config, &raft).await?;
 
-    let foundation = Foundation { raft, applied, identity, links, log, machine, service, scratch };
+    let foundation =
+        Foundation { raft, applied, identity, links, log, machine, service, scratch, past_members };
     let (components, channels) = Components::new(&config, foundation)
         .map_err(|source| Error::io("reading the list of removed members", source))?;
     let components = Arc::new(components);
@@ -219,6 +222,7 @@ async fn start_raft(
     log: &LogStore,
     machine: &Arc<dyn StateMachine>,
     scratch: &Path,
+    past_members: &PastMembers,
 ) -> Result<(Raft, watch::Receiver<Option<LogId>>), Error> {
     let (applied_in, applied) = watch::channel(None);
     let is_running = Arc::new(AtomicBool::new(false));
@@ -228,6 +232,7 @@ async fn start_raft(
         log.committed(),
         scratch.to_owned(),
         is_running.clone(),
+        past_members.clone(),
     );
     let factory = Factory { links: links.clone(), machine: machine.clone() };
     let raft = Raft::new(config.id, Arc::new(raft_config(config)?), factory, log.clone(), adapter);

@@ -20,7 +20,7 @@ pub(crate) async fn follow(components: Arc<Components>, publishers: Publishers) 
     let raft = &components.replica.raft;
     let mut servers = raft.server_metrics();
     let mut members = None;
-    let mut committed = None;
+    let mut applied = components.removed.past.changes();
     loop {
         {
             let now = servers.borrow_and_update();
@@ -34,13 +34,16 @@ pub(crate) async fn follow(components: Arc<Components>, publishers: Publishers) 
                 members = Some(now.membership_config.clone());
                 components.peers.connect_to_members(now.membership_config.membership());
             }
-            let at = *now.membership_config.log_id();
-            if at != committed && at == *now.committed_membership_config.log_id() {
-                committed = at;
-                components.removed.follow(now.membership_config.membership());
+            if now.membership_config.log_id() == now.committed_membership_config.log_id() {
+                components.removed.follow(&now.membership_config);
             }
         }
-        if servers.changed().await.is_err() {
+        let has_stopped = tokio::select! {
+            biased;
+            changed = servers.changed() => changed.is_err(),
+            Ok(()) = applied.changed() => false,
+        };
+        if has_stopped {
             let metrics = raft.metrics();
             let failure =
                 metrics.borrow_watched().running_state.as_ref().err().map(ToString::to_string);

@@ -178,6 +178,12 @@ impl Cluster {
         for at in 0..size {
             cluster.start_member(at, Initial::New).await;
         }
+        // A member that follows no leader yet may still campaign.
+        let has_settled = |at| {
+            let status = cluster.handle(at).status();
+            status.applied > 0 && cluster.handle(0).applied_term() == status.term
+        };
+        wait_until("all members follow the first leader", || (0..size).all(has_settled)).await;
         cluster
     }
 
@@ -254,6 +260,12 @@ impl Cluster {
             shutdown.trigger();
             handle.closed().await.unwrap();
         }
+    }
+
+    /// Waits until a member ends by itself.
+    pub(crate) async fn ended(&self, at: usize) -> Result<(), Error> {
+        let closed = tokio::time::timeout(stdx::wait::WAIT_TIMEOUT, self.handle(at).closed());
+        closed.await.expect("the member ends")
     }
 
     pub(crate) fn handle(&self, at: usize) -> &Handle {

@@ -12,9 +12,8 @@ async fn a_member_whose_disk_fails_ends_with_the_reason() {
     let survivor = cluster.others(leader)[0];
     cluster.propose(survivor, "before").await.unwrap();
     cluster.faults(leader).fail_writes();
-    let handle = cluster.handle(leader).clone();
     cluster.propose_until_done(survivor, "after").await;
-    let reason = handle.closed().await.unwrap_err();
+    let reason = cluster.ended(leader).await.unwrap_err();
     assert!(matches!(&reason, Error::Fatal(text) if text.contains("injected fault")), "{reason}");
     cluster.kill(leader).await;
     cluster.propose_until_done(survivor, "later").await;

@@ -5,7 +5,12 @@ use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
 use stdx::wait::until;
 
 use super::cluster::{Cluster, wait_until};
-use crate::{Error, Handle, Initial, Member, Role, types::Membership};
+use crate::{
+    Error, Handle, Initial, Member, Role,
+    past_members::PastMembers,
+    removed_members::RemovedMembers,
+    types::{LogId, Membership, StoredMembership},
+};
 
 /// Promotes a learner once the leader knows that it has caught up.
 async fn promote(handle: &Handle, id: u64) {
@@ -136,7 +141,7 @@ async fn a_running_member_stops_when_it_is_removed() {
     let leader = cluster.leader().await;
     let removed = cluster.others(leader)[0];
     cluster.handle(leader).remove(cluster.id(removed)).await.unwrap();
-    let ended = cluster.handle(removed).closed().await;
+    let ended = cluster.ended(removed).await;
     assert!(matches!(ended, Err(Error::Removed)), "{ended:?}");
     cluster.kill(removed).await;
     cluster.propose_until_done(leader, "after").await;
@@ -150,8 +155,22 @@ async fn a_member_that_was_down_when_it_was_removed_stops_when_it_returns() {
     cluster.kill(removed).await;
     cluster.handle(leader).remove(cluster.id(removed)).await.unwrap();
     cluster.restart(removed).await;
-    let ended = cluster.handle(removed).closed().await;
+    let ended = cluster.ended(removed).await;
     assert!(matches!(ended, Err(Error::Removed)), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_catches_up_learns_of_every_removal() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.propose_until_done(0, "first").await;
+    cluster.wait_values(&["first"]).await;
+    cluster.stop(2).await;
+    cluster.propose_until_done(0, "before").await;
+    let (_, learner) = add_learner(&mut cluster).await;
+    cluster.handle(0).remove(learner.id).await.unwrap();
+    cluster.restart(2).await;
+    let removed = &cluster.handle(2).components.removed;
+    wait_until("the learner is rejected", || removed.check(learner.id).is_err()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,11 +190,17 @@ async fn the_leader_completes_an_abandoned_change_of_voters() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_ignores_removals_from_before_its_addition() {
     let cluster = Cluster::start(1).await;
-    let removed = &cluster.handle(0).components.removed;
+    let (log, identity) =
+        (&cluster.handle(0).components.log, &cluster.handle(0).components.identity);
+    let past = PastMembers::new(identity.id());
+    let removed = RemovedMembers::load(log.clone(), identity.clone(), past).unwrap();
     let own = cluster.id(0);
-    for ids in [&[1, 2][..], &[1], &[1, own], &[own]] {
+    for (index, ids) in (10..).zip([&[1, 2][..], &[1], &[1, own], &[own]]) {
         let voters = vec![ids.iter().copied().collect()];
-        removed.follow(&Membership::new_with_defaults(voters, []));
+        let at = Some(LogId::new_term_index(1, index));
+        let membership = StoredMembership::new(at, Membership::new_with_defaults(voters, []));
+        removed.past.record(&membership);
+        removed.follow(&membership);
     }
     assert!(removed.check(2).is_ok());
     assert!(removed.check(1).is_err());
