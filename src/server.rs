@@ -91,6 +91,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
             "--components must include store and apiserver; the others have their own commands: trireme --help"
         );
     }
+    announcer::reserve_descriptors();
     if let Some(component) = args.pod.only {
         return Box::pin(only::run(&args, component)).await;
     }
@@ -98,6 +99,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     crate::process_setup::protect_from_oom_killer();
     let replica = Replica::start(&args.store, &args.api, COMPACTION_INTERVAL).await?;
     args.start_backups(&replica.store);
+    crate::status::api::record_failovers(&replica.store, &args.store.name);
     // The controllers need the combined permissions of many ServiceAccounts.
     let client = replica.client("system:kube-controller-manager", &["system:masters"]);
     let mut elected = Elected::new(&args, &replica.server.config, client);
@@ -152,6 +154,7 @@ impl Replica {
         let server = server::Server::start(api_config, storage, server_stop.clone()).await?;
         let address = api.start_tasks(&server, Some(store.clone()));
         crate::faults::api::serve(&server, &api.cert_dir);
+        crate::status::api::serve(&server, &api.cert_dir);
         Ok(Self { store, server, store_stop, server_stop, address, serving })
     }
 

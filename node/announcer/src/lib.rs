@@ -12,6 +12,7 @@
 //! of raw frames could as well forge ARP.
 
 mod connections;
+mod descriptors;
 mod election;
 mod link;
 mod message;
@@ -23,6 +24,7 @@ mod survey;
 mod tcp;
 mod worker;
 
+pub use descriptors::reserve_descriptors;
 pub use plan::{Config, Held, Plan};
 pub use socket::FRAME_MARK;
 pub use survey::Interface;

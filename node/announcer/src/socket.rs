@@ -1,5 +1,6 @@
 //! Packet sockets, and memberships in multicast groups.
 
+use crate::descriptors::LowSocket;
 use crate::link::Link;
 use crate::neighbour::{self, ADVERTISEMENT, ICMPV6, IPV6, SOLICITATION};
 use crate::tcp::{FIN, IPV4, RST, SYN, TCP};
@@ -23,7 +24,7 @@ const GROUPS_PER_SOCKET: usize = 100;
 type Check = (u32, u32, u32, u32, bool);
 
 /// Receives the frames of one EtherType on one interface, and sends any frame. Never blocks.
-pub(crate) struct PacketSocket(Socket);
+pub(crate) struct PacketSocket(LowSocket);
 
 impl PacketSocket {
     /// Of IPv6, the socket receives only neighbour discovery.
@@ -62,7 +63,7 @@ impl PacketSocket {
         let _ = socket.set_mark(FRAME_MARK);
         socket.attach_filter(&filter(link, checks))?;
         nix::sys::socket::bind(socket.as_raw_fd(), &link.address)?;
-        let socket = Self(socket);
+        let socket = Self(LowSocket::new(socket)?);
         // Until now it received from all interfaces.
         socket.receive();
         Ok(socket)
@@ -75,7 +76,7 @@ impl PacketSocket {
     /// Reads waiting frames. The only error is an interface that went down, which netlink reports too.
     pub(crate) fn receive(&self) -> Vec<Vec<u8>> {
         let mut buffer = [0; MAX_FRAME_BYTES];
-        let next = || (&self.0).read(&mut buffer).ok().map(|length| buffer[..length].to_vec());
+        let next = || (&*self.0).read(&mut buffer).ok().map(|length| buffer[..length].to_vec());
         std::iter::from_fn(next).take(MAX_BATCH).collect()
     }
 }

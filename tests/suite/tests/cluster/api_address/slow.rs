@@ -197,3 +197,20 @@ async fn names_reach_all_masters_and_the_address_leaves_a_disconnected_one_with_
     cluster.host("heal", &holder).await?;
     cluster.stop().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn packet_sockets_of_a_master_are_released_after_its_tcp_sockets() -> Result<()> {
+    require!(Root);
+    let mut cluster = Cluster::start(Options::simulated(0)).await?;
+    let process = std::path::PathBuf::from(format!("/proc/{}", cluster.pid("master-1").await?));
+    let descriptors = |table: &str, inode_column: usize| -> Vec<u32> {
+        let table = std::fs::read_to_string(process.join("net").join(table)).unwrap();
+        let inodes = table.lines().filter_map(|line| line.split_whitespace().nth(inode_column));
+        let sockets: Vec<_> = inodes.map(|inode| format!("socket:[{inode}]").into()).collect();
+        let target = |number: &u32| process.join(format!("fd/{number}")).read_link();
+        (0..1024).filter(|number| target(number).is_ok_and(|one| sockets.contains(&one))).collect()
+    };
+    until("the master announces", || async { descriptors("packet", 8).len() >= 3 }).await;
+    assert!(descriptors("packet", 8).last() < descriptors("tcp", 9).first());
+    cluster.stop().await
+}
