@@ -209,6 +209,18 @@ class DashboardTest(unittest.TestCase):
             name = f"{one['metadata'].get('namespace', self.namespace)}/{name}"
         return f"/resources/{kind}/{name}" + (f"?tab={tab}" if tab else "")
 
+    @property
+    def dialog(self):
+        return self.page.get_by_role("dialog")
+
+    def button(self, name, within=None):
+        return (within or self.page).get_by_role("button", name=name, exact=True)
+
+    def confirm(self, name):
+        """Presses a button of the dialog, and waits until that has closed."""
+        self.button(name, self.dialog).click()
+        expect(self.dialog).to_have_count(0)
+
     def screenshot(self, name):
         """With `--screenshots`, saves the page dark, narrow and light."""
         if self.options.screenshots:

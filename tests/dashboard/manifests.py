@@ -29,3 +29,12 @@ def workload(name, script=IDLE, kind="Deployment", replicas=1, **pod_spec):
 
 def rule(verbs="get list watch", resources="*", groups=("*",)):
     return {"verbs": verbs.split(), "resources": resources.split(), "apiGroups": list(groups)}
+
+
+def definition(group, **subresources):
+    """The custom kind `Widget`, with any fields."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": schema, "subresources": subresources}
+    names = {"kind": "Widget", "plural": "widgets"}
+    spec = {"group": group, "scope": "Namespaced", "names": names, "versions": [version]}
+    return manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"widgets.{group}", spec=spec)
