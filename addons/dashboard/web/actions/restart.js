@@ -1,0 +1,16 @@
+// `kubectl rollout restart` (polymorphichelpers/objectrestarter.go).
+import { html } from "../core/view.js";
+import { Confirmation } from "./confirmation.js";
+import { Strategy } from "./strategy.js";
+import { patchSpec } from "./target.js";
+
+/** @param {import("./target.js").DialogProps} props */
+export function Restart(props) {
+  const run = () => {
+    const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
+    return patchSpec(props, { template: { metadata: { annotations } } });
+  };
+  return html`<${Confirmation} ...${props} verb="Restart" done="restarted" danger run=${run} disabled=${props.object.spec.paused}>
+    <${Strategy} object=${props.object} />
+  <//>`;
+}
