@@ -23,6 +23,7 @@ const MANIFESTS: &[(&str, &str)] = &[
     ("ingress/traefik.yaml", "rollout status deployment/traefik --namespace=traefik"),
     ("ingress/web.yaml", "get ingress web"),
     ("postgres.yaml", "rollout status statefulset/postgres"),
+    ("shop.yaml", "rollout status statefulset/orders-db --namespace=shop"),
     (
         "custom-resource/definition.yaml",
         "wait crd/backups.example.com --for=condition=Established --timeout=2m",
