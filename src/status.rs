@@ -1,5 +1,6 @@
 //! `trireme status`: state of members, nodes and leaders, as reported by each member.
 
+pub(crate) mod api;
 mod backups;
 pub(crate) mod masters;
 mod verdict;
@@ -210,7 +211,7 @@ impl Report {
 }
 
 /// Asks all masters for their state.
-pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
+async fn members(target: &TargetCluster) -> Result<Vec<MemberRow>> {
     let tls = &tls(&target.store_pki)?;
     let asked = target.masters.iter().map(|master| async move {
         let Some((status, has_quorum)) = ask(master, tls).await else {
@@ -233,17 +234,45 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
             ..row
         }
     });
-    let members = futures::future::join_all(asked).await;
+    Ok(futures::future::join_all(asked).await)
+}
+
+/// Holders of the roles that have a Lease.
+#[derive(Default)]
+struct Holders {
+    leaders: BTreeMap<&'static str, Option<String>>,
+    /// Components whose Lease has no holder. One that was turned off has no Lease.
+    vacant: Vec<&'static str>,
+    api_address: Option<crate::api_address::Status>,
+}
+
+impl Holders {
+    async fn read(client: &Client) -> Self {
+        let leaders = futures::future::join_all(LEADER_LEASES.map(|name| async move {
+            let lease = in_time(client.get::<Lease>("kube-system", name)).await.ok();
+            (
+                name,
+                lease.map(|lease| lease.spec?.holder_identity.filter(|holder| !holder.is_empty())),
+            )
+        }));
+        let address = tokio::time::timeout(health::TIMEOUT, crate::api_address::status(client));
+        let (leaders, address) = tokio::join!(leaders, address);
+        let vacant = leaders.iter().filter(|(_, lease)| *lease == Some(None));
+        Self {
+            vacant: vacant.map(|(name, _)| *name).collect(),
+            leaders: leaders.into_iter().map(|(name, lease)| (name, lease.flatten())).collect(),
+            api_address: address.ok().and_then(Result::ok).flatten(),
+        }
+    }
+}
+
+/// Collects the state of masters, nodes and leaders.
+pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
+    let members = members(target).await?;
     let client = &Client::from_kubeconfig(&target.kubeconfig)?;
     let options = client::ListOptions::default();
-    let leaders = futures::future::join_all(LEADER_LEASES.map(async |name| {
-        let lease = in_time(client.get::<Lease>("kube-system", name)).await.ok();
-        (name, lease.map(|lease| lease.spec?.holder_identity.filter(|holder| !holder.is_empty())))
-    }));
-    let address = tokio::time::timeout(health::TIMEOUT, crate::api_address::status(client));
-    let (list, leaders, address) =
-        tokio::join!(in_time(client.list::<Node>("", &options)), leaders, address);
-    let api_address = address.ok().and_then(Result::ok).flatten();
+    let (list, Holders { leaders, vacant, api_address }) =
+        tokio::join!(in_time(client.list::<Node>("", &options)), Holders::read(client));
     let list_error = list.as_ref().err().map(|error| stdx::chain(error));
     let found: BTreeMap<String, bool> = list
         .into_iter()
@@ -259,16 +288,12 @@ pub(crate) async fn report(target: &TargetCluster) -> Result<Report> {
         NodeRow { name, pid, ready, cut }
     });
     let nodes: Vec<NodeRow> = nodes.collect();
-    // A component that was turned off has no Lease.
-    let vacant: Vec<&str> =
-        leaders.iter().filter(|(_, lease)| *lease == Some(None)).map(|(name, _)| *name).collect();
     let verdict = Verdict::of_cluster(
         &members,
         list_error.map_or(Ok(&nodes[..]), Err),
         &vacant,
         target.nodes.is_some(),
     );
-    let leaders = leaders.into_iter().map(|(name, lease)| (name, lease.flatten())).collect();
     Ok(Report { verdict, members, nodes, api_address, leaders })
 }
 

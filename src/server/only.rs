@@ -74,6 +74,7 @@ async fn run_store(args: &Args, interrupted: &Shutdown) -> Result<()> {
     let store = store?;
     let serving = serve_store(clients, &store, &stop).await?;
     args.start_backups(&store);
+    crate::status::api::record_failovers(&store, &args.store.name);
     if let Some(closed) = interrupted.guard(store.closed()).await {
         return closed.context("store stopped");
     }
@@ -104,6 +105,7 @@ async fn run_api_server(args: &Args, api: &ApiFlags, interrupted: &Shutdown) -> 
     storage.stand_for_election(&stop);
     let server = server::Server::start(config, Arc::new(storage), stop.clone()).await?;
     crate::faults::api::serve(&server, &api.cert_dir);
+    crate::status::api::serve(&server, &api.cert_dir);
     let address = api.start_tasks(&server, None);
     interrupted.triggered().await;
     address.release().await;

@@ -20,6 +20,7 @@ use crate::access::authenticate::{EXTRA_SPACE, has_extra_space};
 use crate::aggregation;
 use crate::audit;
 use crate::call::Call;
+use crate::cluster_status::is_status_request;
 use crate::endpoints;
 use crate::error::no_such_resource;
 use crate::identity::UserInfo;
@@ -235,6 +236,9 @@ async fn authorized(
     mut info: RequestInfo,
     form: Form,
 ) -> Response<Body> {
+    if crate::flows::recognize(&info) {
+        return Box::pin(flows(&server, request, &info, form)).await;
+    }
     let wants_loads = crate::node_loads::recognize(&mut info);
     if let Err(status) = server.access.authorize(&request.user, &info).await {
         body::drain(request.body).await;
@@ -248,6 +252,9 @@ async fn authorized(
             }
             Err(status) => respond::failure(form, &status),
         };
+    }
+    if let Some(handler) = server.cluster_status.get().filter(|_| is_status_request(&info)) {
+        return crate::cluster_status::serve(handler, &server.storage, form).await;
     }
     if let Some(handler) = server.faults.get().filter(|_| info.group == crate::faults::GROUP) {
         let (storage, body) = (server.storage.clone(), read(request.body).await);
@@ -292,6 +299,20 @@ async fn authorized(
         (Ok(response), Some(handshake)) => handshake.watch(response),
         (Ok(response), None) => response,
         (Err(status), _) => respond::failure(form, &status),
+    }
+}
+
+/// Serves flows, which have their own authorization.
+async fn flows(
+    server: &ServerState,
+    request: Authenticated,
+    info: &RequestInfo,
+    form: Form,
+) -> Response<Body> {
+    body::drain(request.body).await;
+    match server.flows.list(&server.config, &server.access, &request.user, info).await {
+        Ok(json) => respond::respond_bytes(200, "application/json", json, &request.parts.headers),
+        Err(status) => respond::failure(form, &status),
     }
 }
 

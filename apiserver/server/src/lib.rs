@@ -48,7 +48,9 @@ mod strategy;
 
 mod aggregation;
 mod backend;
+pub mod cluster_status;
 pub mod faults;
+mod flows;
 mod forward;
 mod streaming;
 
@@ -57,6 +59,7 @@ pub mod storage;
 mod apiservers;
 mod bootstrap;
 mod configuration_file;
+pub mod failovers;
 mod local;
 mod metrics;
 mod node_loads;

@@ -128,6 +128,11 @@ impl Server {
         self.state.faults.get_or_init(|| handler);
     }
 
+    /// Serves the [state of the masters](crate::cluster_status). The first handler stays.
+    pub fn serve_cluster_status(&self, handler: crate::cluster_status::Handler) {
+        self.state.cluster_status.get_or_init(|| handler);
+    }
+
     /// Whether webhooks or policies of users exist.
     pub fn has_user_admission(&self) -> bool {
         self.state.admission.has_extensions()

@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::custom;
 use crate::error::Error;
 use crate::flow_control::FlowControl;
+use crate::flows::Flows;
 use crate::inflight::Inflight;
 use crate::kind::Kinds;
 use crate::metrics::Metrics;
@@ -62,6 +63,7 @@ pub(crate) struct ServerState {
     pub backends: Arc<backend::Pool>,
     /// Aggregated API services.
     pub aggregation: Arc<aggregation::Registry>,
+    pub cluster_status: std::sync::OnceLock<crate::cluster_status::Handler>,
     pub faults: std::sync::OnceLock<crate::faults::Handler>,
     /// Definitions of custom resources.
     pub custom: Arc<custom::Registry>,
@@ -70,6 +72,7 @@ pub(crate) struct ServerState {
     pub quota_turns: Turns,
     /// Sessions of elected components.
     pub sessions: Sessions,
+    pub flows: Flows,
     pub node_loads: NodeLoads,
     pub revision_times: RevisionTimes,
     pub shutdown: Shutdown,
@@ -116,8 +119,10 @@ impl ServerState {
                 backends.clone(),
             )),
             admission: admission_chain(&config, &backends),
+            flows: Flows::new(storage.clone(), backends.clone(), shutdown.clone()),
             node_loads: NodeLoads::default(),
             revision_times: RevisionTimes::default(),
+            cluster_status: std::sync::OnceLock::new(),
             faults: std::sync::OnceLock::new(),
             quota_turns: Turns::default(),
             storage,
