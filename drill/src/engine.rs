@@ -2,6 +2,7 @@
 //! first failure ends the drill, so that a damaged cluster gets no further fault.
 
 use crate::error::{Error, Result};
+use crate::live::{Live, OpenStep};
 use crate::options::{Api, Options};
 use crate::plan::{self, Planned};
 use crate::report::{Probe, Report, Status, StepReport, Times, text::time};
@@ -108,12 +109,24 @@ impl Drill {
         stop: &'a Shutdown,
         progress: OnProgress<'a>,
     ) -> BoxFuture<'a, Report> {
+        Box::pin(async move { self.run_live(plan, stop, progress, &Live::default()).await })
+    }
+
+    /// Like [`run`](Self::run), and keeps `live` current.
+    pub fn run_live<'a>(
+        &'a self,
+        plan: Plan,
+        stop: &'a Shutdown,
+        progress: OnProgress<'a>,
+        live: &'a Live,
+    ) -> BoxFuture<'a, Report> {
         Box::pin(async move {
             if plan.report.refusal().is_some() {
                 return plan.report;
             }
             let observer = Observer::new(self.options.clone());
-            let mut run = Run { drill: self, progress, observer, plan, has_fault: false };
+            let mut run =
+                Run { drill: self, progress, live, observer, plan, has_fault: false, open: None };
             run.plan.report.started_at =
                 jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
             let outcome = stop.guard(Box::pin(run.steps())).await;
@@ -137,14 +150,21 @@ impl Drill {
 struct Run<'a> {
     drill: &'a Drill,
     progress: OnProgress<'a>,
+    live: &'a Live,
     observer: Observer,
     plan: Plan,
     has_fault: bool,
+    open: Option<OpenStep>,
 }
 
 impl Run<'_> {
+    fn report(&self, progress: Progress<'_>) {
+        self.live.publish(&self.plan.report, &self.observer.timeline, self.open);
+        (self.progress)(progress);
+    }
+
     fn show(&self, activity: impl Into<String>) {
-        (self.progress)(Progress::Activity(activity.into()));
+        self.report(Progress::Activity(activity.into()));
     }
 
     async fn steps(&mut self) -> Result<()> {
@@ -168,7 +188,7 @@ impl Run<'_> {
                 self.step(at, &fault, &before).await?;
             }
             let step = &self.plan.report.steps[at];
-            (self.progress)(Progress::Step(at, step));
+            self.report(Progress::Step(at, step));
             if matches!(step.status, Status::Failed | Status::Refused) {
                 break;
             }
@@ -183,6 +203,7 @@ impl Run<'_> {
         self.has_fault = true;
         self.plan.report.steps[at].set(Status::Inconclusive, "not completed");
         let start_ms = timeline.time_of(self.drill.target.inject(fault).await?);
+        self.open = Some(OpenStep { index: at, start_ms, healed_ms: None });
         let end = Instant::now() + fault.duration;
         while fault.kind != FaultKind::Restart && Instant::now() < end {
             let paused = timeline.silent_since(timeline.now().saturating_sub(PAUSED_MS));
@@ -197,6 +218,7 @@ impl Run<'_> {
         self.drill.target.heal().await?;
         self.has_fault = false;
         let healed_ms = timeline.now();
+        self.open = Some(OpenStep { index: at, start_ms, healed_ms: Some(healed_ms) });
         let recovery = self.await_health(&title).await;
         let end_ms = recovery.as_ref().map_or_else(|_| timeline.now(), |(_, end_ms)| *end_ms);
         let window = start_ms..end_ms;

@@ -13,6 +13,7 @@ pub mod history;
 mod impact;
 mod ledger;
 pub mod linearizable;
+mod live;
 mod masters;
 mod namespace;
 mod observer;
@@ -29,5 +30,6 @@ mod traffic;
 
 pub use engine::{Drill, OnProgress, Plan, Progress};
 pub use error::Error;
+pub use live::Live;
 pub use options::{Api, Options};
 pub use traffic::Traffic;

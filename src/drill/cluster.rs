@@ -9,6 +9,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 
 use super::flags::Args;
 use crate::machine::{files, store_members::with_tls};
+use crate::settings::stored;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -39,16 +40,22 @@ pub(super) async fn open(args: &Args) -> Result<Cluster> {
             (crate::faults::installed(&path)?, path)
         }
     };
-    let mut config = client::kubeconfig::load(&kubeconfig)?;
-    let settings = crate::settings::stored::read(&Client::remote(config.clone())?).await?;
-    if let Some(endpoint) = settings.endpoints().next() {
-        config.servers.insert(0, endpoint.url().parse()?);
-    }
+    let config = client::kubeconfig::load(&kubeconfig)?;
+    let settings = stored::read(&Client::remote(config.clone())?).await?;
+    let config = with_common_address(config, &settings)?;
     let name = dev_dir.map_or_else(|| name_of(&config), |dir| dir.display().to_string());
     Ok(Cluster { target, api: Api::Kubernetes(Box::new(config)), name, is_dev: dev_dir.is_some() })
 }
 
-fn name_of(config: &Config) -> String {
+/// Puts the masters' common address first, where the drill probes it.
+pub(super) fn with_common_address(mut config: Config, settings: &stored::Values) -> Result<Config> {
+    if let Some(endpoint) = settings.endpoints().next() {
+        config.servers.insert(0, endpoint.url().parse()?);
+    }
+    Ok(config)
+}
+
+pub(super) fn name_of(config: &Config) -> String {
     config.servers.first().map(|url| url.origin().ascii_serialization()).unwrap_or_default()
 }
 

@@ -1,6 +1,7 @@
 //! `trireme drill`, and `trireme drill-probe`, which its Pods run.
 
 mod cluster;
+pub(crate) mod dashboard;
 mod flags;
 mod progress;
 

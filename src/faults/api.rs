@@ -48,6 +48,15 @@ pub(crate) fn serve(server: &Arc<server::Server>, cert_dir: &Path) {
     }));
 }
 
+/// Tells how to enable drills, unless they are enabled.
+pub(crate) fn obstacle(settings: &stored::Values) -> Option<String> {
+    (settings.get(SETTING) != "true").then(|| {
+        format!(
+            "drills are not enabled on this cluster; enable them with: trireme settings set {SETTING}=true"
+        )
+    })
+}
+
 fn refused(reason: impl ToString) -> Status {
     Status::new(409, "Conflict", &reason.to_string())
 }
@@ -120,13 +129,8 @@ impl Call {
     }
 
     async fn check_enabled(&self) -> Result<(), Status> {
-        if stored::read(&self.client).await.map_err(internal)?.get(SETTING) == "true" {
-            return Ok(());
-        }
-        let message = format!(
-            "drills are not enabled on this cluster; enable them with: trireme settings set {SETTING}=true"
-        );
-        Err(Status::new(403, "Forbidden", &message))
+        let settings = stored::read(&self.client).await.map_err(internal)?;
+        obstacle(&settings).map_or(Ok(()), |message| Err(Status::new(403, "Forbidden", &message)))
     }
 
     /// Reads the record with its revision.

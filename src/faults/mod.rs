@@ -20,6 +20,10 @@ pub(crate) fn dev(data_dir: &Path) -> Result<Arc<dyn Target>> {
 pub(crate) fn installed(kubeconfig: &Path) -> Result<Arc<dyn Target>> {
     let config = client::kubeconfig::load(kubeconfig)
         .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
+    installed_with(config)
+}
+
+pub(crate) fn installed_with(config: client::Config) -> Result<Arc<dyn Target>> {
     // Without root, the config files are not even visible.
     let own_host = files::state().exists().then(files::own_name).transpose()?;
     Ok(Arc::new(InstalledCluster::new(config, own_host)?))

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::cut::Exemption;
 use super::record::{API, END_TIMEOUT, Order, Phase, RESERVATION_TTL, START_DELAY};
-use crate::target::{Fault, Target, TargetError, Topology};
+use crate::target::{Fault, FaultKind, Target, TargetError, Topology};
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -81,6 +81,8 @@ pub struct InstalledCluster {
     name: String,
     /// Host on which a cut would cut off this process.
     unexempt_host: Option<String>,
+    /// Node of the Pod in which this process runs.
+    own_node: Option<String>,
     exemption: Mutex<Option<Exemption>>,
     renewal: Mutex<JoinSet<()>>,
 }
@@ -94,9 +96,15 @@ impl InstalledCluster {
             config,
             name: format!("{:016x}", rand::random::<u64>()),
             unexempt_host: own_host.filter(|_| exemption.is_none()),
+            own_node: None,
             exemption: Mutex::new(exemption),
             renewal: Mutex::default(),
         })
+    }
+
+    /// For a drill inside a Pod. Each fault of its node but a restart could cut the Pod off or get it evicted.
+    pub fn in_pod_on(self, node: String) -> Self {
+        Self { own_node: Some(node), ..self }
     }
 
     fn client(&self) -> Client {
@@ -130,6 +138,11 @@ impl Target for InstalledCluster {
             topology.hosts.iter_mut().filter(|host| Some(&host.name) == self.unexempt_host.as_ref())
         {
             host.faults.retain(|kind| !kind.is_cut());
+        }
+        for host in
+            topology.hosts.iter_mut().filter(|host| Some(&host.name) == self.own_node.as_ref())
+        {
+            host.faults.retain(|kind| *kind == FaultKind::Restart);
         }
         Ok(topology)
     }
