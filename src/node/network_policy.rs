@@ -88,4 +88,16 @@ impl agent::NetworkPolicies for Link {
     fn complete(&self, uids: HashSet<String>) {
         self.0.complete(uids);
     }
+
+    fn denial_log(&self) -> Option<u16> {
+        Some(policy::LOG_GROUP)
+    }
+
+    fn isolating(&self, address: IpAddr, direction: flows::Direction) -> Vec<String> {
+        let direction = match direction {
+            flows::Direction::Ingress => policy::Direction::Ingress,
+            flows::Direction::Egress => policy::Direction::Egress,
+        };
+        self.0.isolating(address, direction)
+    }
 }

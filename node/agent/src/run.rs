@@ -326,11 +326,13 @@ async fn bind_server(config: &Config) -> Result<BoundServer> {
     Ok(bound)
 }
 
-async fn serve(bound: BoundServer, node: NodeView, ctx: &Ctx, workers: &Arc<PodWorkers>) {
+async fn serve(bound: BoundServer, node: NodeView, ctx: &Arc<Ctx>, workers: &Arc<PodWorkers>) {
     if bound.is_empty() {
         return;
     }
+    let flows = crate::pod::flow_owners::collector(ctx, &workers.manager);
     let server = Server {
+        flows: flows.as_ref().map(Arc::downgrade).unwrap_or_default(),
         config: Arc::new(ctx.config.clone()),
         pods: workers.clone(),
         access: Arc::new(Access::new(ctx.client.clone(), &node.name, ctx.config.server_access)),

@@ -12,18 +12,18 @@ use std::net::IpAddr;
 use stdx::{HasFamily, IpFamily};
 
 /// Message types: subsystem `NFNL_SUBSYS_CTNETLINK` and command.
-const IPCTNL_MSG_CT_GET: u16 = 1 << 8 | 1;
-const IPCTNL_MSG_CT_DELETE: u16 = 1 << 8 | 2;
+pub(crate) const IPCTNL_MSG_CT_GET: u16 = 1 << 8 | 1;
+pub(crate) const IPCTNL_MSG_CT_DELETE: u16 = 1 << 8 | 2;
 /// Attribute with addresses and ports of the original direction.
-const CTA_TUPLE_ORIG: u16 = 1;
+pub(crate) const CTA_TUPLE_ORIG: u16 = 1;
 /// Attribute with addresses and ports of the reply direction.
-const CTA_TUPLE_REPLY: u16 = 2;
+pub(crate) const CTA_TUPLE_REPLY: u16 = 2;
 /// Attribute with the status bits of a flow.
-const CTA_STATUS: u16 = 3;
+pub(crate) const CTA_STATUS: u16 = 3;
 /// Attribute of a request: the status bits that must be as in `CTA_STATUS`.
 const CTA_STATUS_MASK: u16 = 26;
 /// Status bit: a packet was seen in the reply direction.
-const IPS_SEEN_REPLY: u32 = 1 << 1;
+pub(crate) const IPS_SEEN_REPLY: u32 = 1 << 1;
 
 /// Selection of flows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -100,7 +100,13 @@ impl Netfilter {
 }
 
 /// Serializes a message.
-fn serialize(family: IpFamily, kind: u16, flags: u16, sequence: u32, attributes: &[u8]) -> Vec<u8> {
+pub(crate) fn serialize(
+    family: IpFamily,
+    kind: u16,
+    flags: u16,
+    sequence: u32,
+    attributes: &[u8],
+) -> Vec<u8> {
     let mut bytes = Vec::new();
     write_message(&mut bytes, (kind, flags), sequence, (Family::from(family) as u8, 0), attributes);
     bytes
@@ -123,7 +129,7 @@ fn parse_flow(message: &[u8]) -> Option<Flow> {
 }
 
 /// One end of a tuple: 1 is the source, 2 the destination.
-fn end(tuple: &[u8], which: u16) -> Option<AddressAndPort> {
+pub(crate) fn end(tuple: &[u8], which: u16) -> Option<AddressAndPort> {
     let addresses = attribute(tuple, 1)?;
     let address = match attribute(addresses, which) {
         Some(bytes) => IpAddr::from(*bytes.first_chunk::<4>()?),

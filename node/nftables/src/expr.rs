@@ -38,6 +38,7 @@ pub enum Meta {
     Protocol = 16,
 }
 
+const NFT_CT_STATUS: u32 = 2;
 const NFT_PAYLOAD_NETWORK_HEADER: u32 = 1;
 const NFT_PAYLOAD_TRANSPORT_HEADER: u32 = 2;
 
@@ -158,10 +159,17 @@ impl Expressions {
 
     /// Continues only if source and destination of the connection are both translated.
     pub fn translated_both_ways(self, scratch: Register) -> Self {
-        const NFT_CT_STATUS: u32 = 2;
         const IPS_NAT_MASK: u32 = 0x30;
         let status = self.connection(scratch, NFT_CT_STATUS).bits(scratch, IPS_NAT_MASK, 0);
         status.equal(scratch, &IPS_NAT_MASK.to_ne_bytes())
+    }
+
+    /// Continues only if the destination of the connection is translated.
+    pub fn translated_destination(self, scratch: Register) -> Self {
+        const IPS_DST_NAT: u32 = 0x20;
+        self.connection(scratch, NFT_CT_STATUS)
+            .bits(scratch, IPS_DST_NAT, 0)
+            .unequal(scratch, &[0; 4])
     }
 
     /// Continues only for packets of established connections, and related ones such as ICMP errors.
@@ -326,6 +334,13 @@ impl Expressions {
     pub fn update_set(self, set: &str, key: Register, millis: u64) -> Self {
         self.add("dynset", |m| {
             m.text(1, set).u32(3, 1).u32(4, key.number()).u64(6, millis);
+        })
+    }
+
+    /// Copies the packet to the [reader](crate::PacketLog) of a group, if there is one. Always continues.
+    pub fn log(self, group: u16, prefix: &str) -> Self {
+        self.add("log", |m| {
+            m.raw(1, &group.to_be_bytes()).text(2, prefix);
         })
     }
 

@@ -12,6 +12,7 @@
 //! * The result of a lookup is not compared.
 //! * In an `inet` table, [`Expressions::family`] precedes the load of an address.
 
+mod accounting;
 mod batch;
 mod chains;
 mod conntrack;
@@ -20,19 +21,24 @@ mod expr;
 mod family;
 mod message;
 mod monitor;
+mod packet_log;
 mod set;
 mod socket;
+mod subscription;
 
+pub use accounting::{Accounting, Entry, EntryEvent, TcpPhase, Tuple};
 pub use batch::{Batch, Hook};
 pub use chains::{Chain, Rule};
 pub use conntrack::{Flow, Flows};
 pub use error::Error;
 pub use expr::{Expressions, Meta, Register};
 pub use family::Family;
-pub use message::Verdict;
+pub use message::{Verdict, attribute};
 pub use monitor::{ForeignChange, Monitor};
+pub use packet_log::{LoggedPacket, PacketLog};
 pub use set::{Data, DataType, Element, SetSpec, Value, concat, octets};
 pub use socket::Netfilter;
+pub use subscription::Delivery;
 
 #[cfg(test)]
 mod tests;

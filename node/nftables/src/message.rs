@@ -120,7 +120,7 @@ pub(crate) fn attributes(mut rest: &[u8]) -> impl Iterator<Item = (u16, &[u8])> 
 }
 
 /// Finds an attribute and returns its value.
-pub(crate) fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
+pub fn attribute(all: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(all).find(|one| one.0 == kind).map(|one| one.1)
 }
 

@@ -20,6 +20,8 @@ use stdx::{HasFamily, IpFamily};
 
 /// Name of the table, whose family is `inet`.
 pub const TABLE: &str = "trireme-policy";
+/// The nflog group of denied packets. Their prefix is `ingress`, `egress`, or `egress-dnat` behind a Service.
+pub const LOG_GROUP: u16 = 29_810;
 
 const KEY: Register = Register(0);
 /// Before connection tracking, whose state a forged packet must not change.
@@ -90,6 +92,8 @@ impl Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Match {
     Always,
+    /// Always, after a copy to the [`LOG_GROUP`].
+    Logged(Direction),
     PeerInGroup(Direction, u32),
     PeerInRange(Direction, IpNet),
     Ports(Protocol, RangeInclusive<u16>),
@@ -101,6 +105,11 @@ impl Match {
     pub(crate) fn expressions(&self) -> Vec<Expressions> {
         match *self {
             Self::Always => vec![Expressions::new()],
+            Self::Logged(Direction::Ingress) => vec![Expressions::new().log(LOG_GROUP, "ingress")],
+            Self::Logged(Direction::Egress) => vec![
+                Expressions::new().translated_destination(KEY).log(LOG_GROUP, "egress-dnat"),
+                Expressions::new().log(LOG_GROUP, "egress"),
+            ],
             Self::PeerInGroup(direction, group) => Vec::from(IpFamily::BOTH.map(|family| {
                 let peer =
                     load_address(Expressions::new(), family, direction == Direction::Ingress);

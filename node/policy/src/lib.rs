@@ -34,7 +34,7 @@ mod watches;
 
 pub use endpoint::{Endpoint, Party, Protocol};
 pub use error::Error;
-pub use layout::{PodNetwork, TABLE};
+pub use layout::{LOG_GROUP, PodNetwork, TABLE};
 pub use local_pods::{LocalPods, Start};
 pub use policy::{Connection, Decision, Direction, Policy, decide};
 pub use sync::{Config, run};

@@ -2,7 +2,7 @@
 
 use crate::endpoint::Endpoint;
 use crate::error::Error;
-use crate::policy::Policy;
+use crate::policy::{Direction, Policy};
 use crate::view::View;
 use crate::watches::Cached;
 use client::{Client, Kind, List, ListOptions, Partial};
@@ -87,6 +87,8 @@ pub struct LocalPods {
     pub(crate) messages: Arc<Mutex<Vec<Message>>>,
     pub(crate) wake: Arc<Notify>,
     pub(crate) has_policies: Arc<AtomicBool>,
+    /// Only the main loop changes it.
+    pub(crate) view: Arc<Mutex<View>>,
 }
 
 impl LocalPods {
@@ -97,6 +99,7 @@ impl LocalPods {
             messages: Arc::default(),
             wake: Arc::default(),
             has_policies: Arc::default(),
+            view: Arc::default(),
         }
     }
 
@@ -123,6 +126,15 @@ impl LocalPods {
     /// Whether the cluster has any policy.
     pub fn has_policies(&self) -> bool {
         self.has_policies.load(Ordering::Relaxed)
+    }
+
+    /// Names of the policies that isolate the local Pod with an address. Blocks while rules are written.
+    pub fn isolating(&self, address: IpAddr, direction: Direction) -> Vec<String> {
+        let view = self.view.lock();
+        let Some(pod) = view.local.get(&address) else { return Vec::new() };
+        let all = view.policies_in(&pod.namespace);
+        let isolating = all.filter(|policy| policy.rules_for(pod, direction).is_some());
+        isolating.map(|policy| policy.name().to_owned()).collect()
     }
 
     /// Sets a Pod and waits until its rules are in place. With policies, that needs its addresses in its status.

@@ -56,6 +56,7 @@ struct Sync {
     watches: Watches,
     netfilter: Netfilter,
     kernel: Kernel,
+    logs_denials: bool,
     waiters: Vec<Waiter>,
     /// Uids of saved Pods that the agent has not set; missing once it has set all of its own.
     unconfirmed: Option<HashSet<String>>,
@@ -72,6 +73,10 @@ pub fn run(
 ) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         let mut netfilter = Netfilter::open()?;
+        // A kernel without the modules would reject the whole table.
+        let log = netfilter.check_packet_log().inspect_err(|error| {
+            tracing::warn!(error = stdx::chain(error), "flows will not show denied traffic");
+        });
         let monitor = Monitor::open(&netfilter, TABLE)?;
         let view = saved_view::load(&config.state_file);
         let mut sync = Sync {
@@ -83,13 +88,15 @@ pub fn run(
             },
             pods,
             netfilter,
+            logs_denials: log.is_ok(),
             waiters: Vec::new(),
             unconfirmed: Some(view.local.values().map(|pod| pod.uid.clone()).collect()),
             failures: FailureLog::new("update of the rules of network policies"),
             save: Arc::default(),
             sweep: Arc::default(),
         };
-        let view = Arc::new(Mutex::new(view));
+        *sync.pods.view.lock() = view;
+        let view = sync.pods.view.clone();
         let sweeping = connections::run(
             Netfilter::open()?,
             view.clone(),
@@ -200,7 +207,7 @@ impl Sync {
         if let Kernel::Current(table) = &mut self.kernel {
             table.update(view, changes, &mut batch);
         } else {
-            let mut table = Table::default();
+            let mut table = Table::new(self.logs_denials);
             layout::create_table(&mut batch, self.network);
             table.update(view, &Changes { chains: true, ..Changes::default() }, &mut batch);
             (self.kernel, retry_delay) = (Kernel::Current(table), RETRY_DELAY);

@@ -63,9 +63,14 @@ pub(crate) struct Table {
     isolated: HashMap<(Direction, IpAddr), String>,
     groups: HashMap<Group, Members>,
     last_group: u32,
+    logs_denials: bool,
 }
 
 impl Table {
+    pub(crate) fn new(logs_denials: bool) -> Self {
+        Self { logs_denials, ..Self::default() }
+    }
+
     /// Appends the messages that bring the table up to date.
     pub(crate) fn update(&mut self, view: &View, changes: &Changes, batch: &mut Batch) {
         let (mut deleted, mut added) = (Elements::default(), Elements::default());
@@ -171,7 +176,8 @@ impl Table {
             let to_itself =
                 |own: &IpAddr| (Match::PeerInRange(direction, (*own).into()), Verdict::Accept);
             chain.extend(pod.addresses.iter().map(to_itself));
-            chain.push((Match::Always, Verdict::Drop));
+            let rest = if self.logs_denials { Match::Logged(direction) } else { Match::Always };
+            chain.push((rest, Verdict::Drop));
             self.chains.insert(name.clone(), chain);
         }
         self.isolated.insert((direction, address), name);

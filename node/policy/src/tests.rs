@@ -148,7 +148,8 @@ fn an_updated_table_keeps_nothing_of_deleted_policies_and_can_be_removed() {
             assert!(loaded.status.success(), "{loaded:?}");
             listing
         };
-        let (mut netfilter, mut table) = (Netfilter::open().unwrap(), Table::default());
+        let (mut netfilter, mut table) = (Netfilter::open().unwrap(), Table::new(true));
+        netfilter.check_packet_log().unwrap();
         let mut batch = Batch::new(Family::Inet, TABLE);
         crate::layout::create_table(&mut batch, None);
         netfilter.commit(batch).unwrap();

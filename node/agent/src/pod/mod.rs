@@ -14,6 +14,7 @@ mod env;
 mod env_file;
 pub(crate) mod ephemeral_storage;
 mod expansion;
+pub(crate) mod flow_owners;
 pub(crate) mod handle;
 pub(crate) mod host_port;
 mod image_pull;

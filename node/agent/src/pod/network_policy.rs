@@ -30,4 +30,14 @@ pub trait NetworkPolicies: Send + Sync + 'static {
 
     /// Declares that all Pods are set. Of the others of an earlier agent, only these may still run.
     fn complete(&self, uids: HashSet<String>);
+
+    /// The nflog group to which the rules copy denied packets.
+    fn denial_log(&self) -> Option<u16> {
+        None
+    }
+
+    /// Names of the policies that isolate the Pod with an address. May block.
+    fn isolating(&self, _address: IpAddr, _direction: flows::Direction) -> Vec<String> {
+        Vec::new()
+    }
 }

@@ -7,6 +7,7 @@ mod blobs;
 mod channels;
 mod configz;
 mod exec;
+mod flows;
 mod logs;
 mod node_logs;
 mod port_channels;
@@ -70,6 +71,8 @@ pub(crate) struct Server {
     pub(crate) access: Arc<Access>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) provisioner: LocalProvisioner,
+    /// Weak, so that no open connection delays its cleanup at a shutdown.
+    pub(crate) flows: std::sync::Weak<::flows::Collector>,
 }
 
 /// Serves until shutdown.
@@ -127,6 +130,7 @@ impl Server {
                 }
                 None => plain(404, "404 page not found"),
             },
+            ["flows"] => flows::serve(&self.flows).await,
             ["runningpods"] => self.running_pods().await,
             ["configz"] => json(configz::encode(&self.config).to_string()),
             ["logs", ref file @ ..] => node_logs::serve(&self.config, file).await,
