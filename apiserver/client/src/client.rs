@@ -62,7 +62,8 @@ impl Client {
         Self::remote(Config { tls, ..kubeconfig::load(path)? })
     }
 
-    fn over(transport: Arc<dyn Transport>, user_agent: &str) -> Self {
+    /// Sends requests through any transport.
+    pub fn over(transport: Arc<dyn Transport>, user_agent: &str) -> Self {
         let user_agent = agent(user_agent);
         let headers = Headers { user_agent, acting_as: None, writes: HeaderMap::new() };
         Self { transport, headers: Arc::new(headers) }
@@ -319,7 +320,7 @@ impl Client {
 }
 
 /// Reads a whole response; an error status becomes an [`Error`].
-pub(crate) async fn read_response(response: Response<Body>) -> Result<Bytes, Error> {
+pub async fn read_response(response: Response<Body>) -> Result<Bytes, Error> {
     let code = response.status();
     let bytes = match response.into_body().collect().await {
         Ok(collected) => collected.to_bytes(),

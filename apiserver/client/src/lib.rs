@@ -32,7 +32,7 @@ pub mod toleration;
 mod transport;
 pub mod watch;
 
-pub use client::Client;
+pub use client::{Client, read_response};
 pub use error::Error;
 pub use informer::{Change, Informer, Informers, Selection};
 pub use json::Json;

@@ -17,6 +17,8 @@ mod read_to_end;
 mod server;
 mod token;
 
+pub use connect::Connection;
+
 use crate::{Error, Transport};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -80,7 +82,22 @@ impl Config {
             ..Self::default()
         })
     }
+
+    /// `Authorization` header of requests.
+    pub fn authorization(&self) -> Result<Option<http::HeaderValue>, Error> {
+        Token::new(self.token.clone(), self.token_file.clone()).header()
+    }
+
+    /// Opens a connection for HTTP/1.1 to one master, as WebSockets need it.
+    pub async fn connect(&self, server: &Url) -> Result<Box<dyn Connection>, Error> {
+        let connector = connect::Connector::new(self.tls.clone())?;
+        connector.connect_http1(server).await.map_err(|cause| Error::Unreachable(Some(cause)))
+    }
 }
+
+/// Extension of a request that is not repeated if it may have been executed, whatever its method. A `429` is final too.
+#[derive(Clone, Copy, Debug)]
+pub struct AtMostOnce;
 
 /// Certificate and key, PEM.
 pub type Identity = (Vec<u8>, Vec<u8>);
@@ -96,6 +113,9 @@ pub enum Tls {
     Pem { ca: Vec<u8>, identity: Option<Identity> },
     /// Trusts any server: only for data that is verified in another way.
     Unverified,
+    /// PEM in memory with kubectl's rules: the system's authorities if `ca` is empty, `tls-server-name`, and
+    /// `insecure-skip-tls-verify`.
+    User { ca: Vec<u8>, identity: Option<Identity>, server_name: Option<String>, is_insecure: bool },
 }
 
 impl Tls {
@@ -104,7 +124,7 @@ impl Tls {
         match self {
             Self::Files(files) => Ok(file(files.ca.as_ref())?.unwrap_or_default()),
             Self::Kubeconfig(path) => crate::kubeconfig::load(path)?.tls.ca_pem(),
-            Self::Pem { ca, .. } => Ok(ca.clone()),
+            Self::Pem { ca, .. } | Self::User { ca, .. } => Ok(ca.clone()),
             Self::Unverified => Ok(Vec::new()),
         }
     }
@@ -114,7 +134,7 @@ impl Tls {
         match self {
             Self::Files(files) => Ok(file(files.cert.as_ref())?.zip(file(files.key.as_ref())?)),
             Self::Kubeconfig(path) => crate::kubeconfig::load(path)?.tls.identity_pem(),
-            Self::Pem { identity, .. } => Ok(identity.clone()),
+            Self::Pem { identity, .. } | Self::User { identity, .. } => Ok(identity.clone()),
             Self::Unverified => Ok(None),
         }
     }
@@ -215,7 +235,8 @@ impl Attempts {
 
 impl Shared {
     async fn send(&self, request: &Request<Bytes>) -> Result<Response<Body>, Error> {
-        let idempotent = is_idempotent(request);
+        let once = request.extensions().get::<AtMostOnce>().is_some();
+        let idempotent = !once && is_idempotent(request);
         let mut attempts = Attempts::new();
         loop {
             let all = self.masters.get();
@@ -227,6 +248,9 @@ impl Shared {
             let status = sent.as_ref().ok().map(Response::status);
             crate::metrics::request(host, request.method(), status, start.elapsed());
             match sent {
+                Ok(response) if once && response.status() == StatusCode::TOO_MANY_REQUESTS => {
+                    return Ok(response);
+                }
                 Ok(response) => {
                     let Some(delay) = retry_delay(&response, idempotent) else {
                         return Ok(response);

@@ -66,7 +66,7 @@ pub struct Watch<T> {
 }
 
 /// A watch that doesn't decode the objects.
-pub(crate) struct RawWatch {
+pub struct RawWatch {
     body: Body,
     buffer: BytesMut,
     /// Length of the buffer's prefix that contains no line end.
@@ -107,6 +107,15 @@ impl Client {
         accept: Option<&'static str>,
     ) -> Result<RawWatch, Error> {
         let path = with_query(resource.collection(&selection.namespace), &query(selection, start));
+        self.watch_path(path, accept).await
+    }
+
+    /// Watches at a path that includes the query.
+    pub async fn watch_path(
+        &self,
+        path: String,
+        accept: Option<&'static str>,
+    ) -> Result<RawWatch, Error> {
         let mut request = Request::new(Bytes::new());
         let bad = |_| Error::Config(format!("invalid request path {path:?}"));
         *request.uri_mut() = path.parse().map_err(bad)?;
@@ -162,7 +171,7 @@ impl<T: Json> Watch<T> {
 
 impl RawWatch {
     /// As [`Watch::next`].
-    pub(crate) async fn next(&mut self) -> Option<Result<Event<Bytes>, Error>> {
+    pub async fn next(&mut self) -> Option<Result<Event<Bytes>, Error>> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.buffer[self.scanned..]) {
                 let line = self.buffer.split_to(self.scanned + end);

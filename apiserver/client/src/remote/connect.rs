@@ -42,13 +42,18 @@ pub(super) struct Connector {
     settings: Reload<Arc<rustls::ClientConfig>, Error>,
     /// Generation of the settings, and the time of the last check.
     generation: Mutex<(u64, Option<Instant>)>,
+    server_name: Option<String>,
 }
 
 impl Connector {
     /// Fails if the settings can't be loaded.
     pub(super) fn new(tls: Tls) -> Result<Self, Error> {
+        let server_name = match &tls {
+            Tls::User { server_name, .. } => server_name.clone(),
+            _ => None,
+        };
         let settings = Reload::new(files(&tls)?, move || load(&tls))?;
-        Ok(Self { settings, generation: Mutex::default() })
+        Ok(Self { settings, generation: Mutex::default(), server_name })
     }
 
     /// Number of changes of the credential files. A connection of an older generation uses outdated
@@ -63,40 +68,67 @@ impl Connector {
 
     /// Connects to a master. The connection ends when `cut` is cancelled.
     pub(super) async fn connect(&self, url: &Url, cut: CancellationToken) -> Result<Sender, Cause> {
-        let host = url.host().ok_or("the URL names no host")?;
-        let port = url.port_or_known_default().ok_or("the URL names no port")?;
-        let stream = timeout(CONNECT_TIMEOUT, async {
-            match &host {
-                Host::Domain(name) => TcpStream::connect((*name, port)).await,
-                Host::Ipv4(ip) => TcpStream::connect((*ip, port)).await,
-                Host::Ipv6(ip) => TcpStream::connect((*ip, port)).await,
-            }
-        })
-        .await
-        .map_err(|_| "connection timed out")??;
-        stream.set_nodelay(true)?;
-        let stream = ReadToEnd(stream);
+        let stream = ReadToEnd(tcp(url).await?);
         timeout(HANDSHAKE_TIMEOUT, async {
             if url.scheme() == "http" {
                 return http2(stream, cut).await;
             }
-            let name = match host {
-                Host::Domain(name) => ServerName::try_from(name.to_owned())?,
-                Host::Ipv4(ip) => ServerName::IpAddress(std::net::IpAddr::V4(ip).into()),
-                Host::Ipv6(ip) => ServerName::IpAddress(std::net::IpAddr::V6(ip).into()),
-            };
             let connector = TlsConnector::from(Arc::clone(&*self.settings.get()));
+            let name = self.name_of(url)?;
             http2(connector.connect(name, stream).await?, cut).await
         })
         .await
         .map_err(|_| "handshake timed out")?
     }
+
+    pub(super) async fn connect_http1(&self, url: &Url) -> Result<Box<dyn Connection>, Cause> {
+        let stream = ReadToEnd(tcp(url).await?);
+        if url.scheme() == "http" {
+            return Ok(Box::new(stream));
+        }
+        let mut settings = rustls::ClientConfig::clone(&self.settings.get());
+        settings.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let handshake = TlsConnector::from(Arc::new(settings)).connect(self.name_of(url)?, stream);
+        let stream = timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        Ok(Box::new(stream.map_err(|_| "handshake timed out")??))
+    }
+
+    /// Name that the master's certificate must have.
+    fn name_of(&self, url: &Url) -> Result<ServerName<'static>, Cause> {
+        let host = self.server_name.as_deref().map(Host::Domain).or(url.host());
+        Ok(match host.ok_or("the URL names no host")? {
+            Host::Domain(name) => ServerName::try_from(name.to_owned())?,
+            Host::Ipv4(ip) => ServerName::IpAddress(std::net::IpAddr::V4(ip).into()),
+            Host::Ipv6(ip) => ServerName::IpAddress(std::net::IpAddr::V6(ip).into()),
+        })
+    }
+}
+
+/// A connection to a master, with or without TLS.
+pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Connection for T {}
+
+async fn tcp(url: &Url) -> Result<TcpStream, Cause> {
+    let host = url.host().ok_or("the URL names no host")?;
+    let port = url.port_or_known_default().ok_or("the URL names no port")?;
+    let stream = timeout(CONNECT_TIMEOUT, async {
+        match &host {
+            Host::Domain(name) => TcpStream::connect((*name, port)).await,
+            Host::Ipv4(ip) => TcpStream::connect((*ip, port)).await,
+            Host::Ipv6(ip) => TcpStream::connect((*ip, port)).await,
+        }
+    })
+    .await
+    .map_err(|_| "connection timed out")??;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 /// Files that the settings are loaded from.
 fn files(tls: &Tls) -> Result<Vec<PathBuf>, Error> {
     Ok(match tls {
-        Tls::Pem { .. } | Tls::Unverified => Vec::new(),
+        Tls::Pem { .. } | Tls::Unverified | Tls::User { .. } => Vec::new(),
         Tls::Files(files) => files.files(),
         Tls::Kubeconfig(path) => kubeconfig::files(path)?,
     })
@@ -112,6 +144,14 @@ fn load(tls: &Tls) -> Result<Arc<rustls::ClientConfig>, Error> {
         Tls::Pem { ca, identity } => {
             let identity = identity.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()));
             Ok(stdx::tls::client_from_pem(ca, identity, &["h2"])?)
+        }
+        Tls::User { ca, identity, is_insecure, .. } => {
+            let identity = identity.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()));
+            Ok(match (*is_insecure, ca.is_empty()) {
+                (true, _) => stdx::tls::unverified::config_with(identity, &["h2"])?,
+                (false, true) => stdx::tls::client_of_system(&[], identity, &["h2"])?,
+                (false, false) => stdx::tls::client_from_pem(ca, identity, &["h2"])?,
+            })
         }
         Tls::Unverified => Ok(Arc::new(stdx::tls::unverified::config(&["h2"]))),
     }

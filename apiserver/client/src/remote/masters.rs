@@ -21,7 +21,7 @@ impl Masters {
     pub(super) fn new(urls: Vec<Url>, tls: Tls) -> Result<Self, Error> {
         let kubeconfig = match &tls {
             Tls::Kubeconfig(path) => Some(path.clone()),
-            Tls::Files(_) | Tls::Pem { .. } | Tls::Unverified => None,
+            Tls::Files(_) | Tls::Pem { .. } | Tls::Unverified | Tls::User { .. } => None,
         };
         let connector = Arc::new(Connector::new(tls)?);
         let servers = urls.into_iter().map(|url| Server::new(url, connector.clone()).map(Arc::new));
