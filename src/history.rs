@@ -52,7 +52,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         parts.with_context(|| format!("{given:?} is not KIND/NAME, such as deployment/web"))?;
     let sources = Sources::open(args.sources).await?;
     let resource = &sources.kind(kind)?.resource;
-    let namespace = args.namespace.or_else(|| crate::why::context_namespace(&sources.kubeconfig));
+    let namespace = args.namespace.or_else(|| sources.namespace.clone());
     let namespace =
         if resource.namespaced { namespace.as_deref().unwrap_or("default") } else { "" };
     let objects = Objects { client: &sources.client, resource, namespace, name: Some(name) };

@@ -7,9 +7,8 @@ use anyhow::{Context, Result};
 use client::Client;
 use std::path::PathBuf;
 
-use crate::machine::files;
-use crate::target_cluster;
 use crate::terminal::Output;
+use crate::user_kubeconfig;
 
 /// Explain why a Pod gets no node, or whether network policies allow a connection.
 ///
@@ -23,7 +22,7 @@ pub(crate) struct Args {
     /// Namespace of Pods that are given without one [default: that of the kubeconfig's context].
     #[arg(long, short)]
     namespace: Option<String>,
-    /// Kubeconfig of a user that may read Pods, nodes, volumes, workloads and policies [default: admin.conf on a master].
+    /// Kubeconfig of a user that may read Pods, nodes, volumes, workloads and policies [default: admin.conf on a master, or ~/.kube/config].
     #[arg(long, env = "KUBECONFIG", value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// Data directory of a dev cluster, in place of a kubeconfig.
@@ -35,24 +34,14 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args) -> Result<()> {
-    let kubeconfig = match &args.data_dir {
-        Some(dir) => target_cluster::open(Some(dir)).await?.kubeconfig,
-        None => files::admin_kubeconfig(args.kubeconfig)?,
-    };
-    let client = Client::from_kubeconfig(&kubeconfig)
-        .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
-    let namespace = args.namespace.or_else(|| context_namespace(&kubeconfig));
+    let (context, config) =
+        user_kubeconfig::open(args.kubeconfig.as_deref(), args.data_dir.as_deref()).await?;
+    let client =
+        Client::remote(config).with_context(|| format!("kubeconfig {}", context.file.display()))?;
+    let namespace = args.namespace.or(context.namespace);
     let namespace = namespace.as_deref().unwrap_or("default");
     match &args.connection {
         Some(connection) => connection.answer(&client, namespace, args.output).await,
         None => Box::pin(args.subject.answer(&client, namespace, args.output)).await,
     }
-}
-
-pub(crate) fn context_namespace(kubeconfig: &std::path::Path) -> Option<String> {
-    let file: serde_json::Value =
-        serde_yaml_ng::from_slice(&std::fs::read(kubeconfig).ok()?).ok()?;
-    let current =
-        file["contexts"].as_array()?.iter().find(|one| one["name"] == file["current-context"])?;
-    current["context"]["namespace"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
 }

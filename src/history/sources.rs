@@ -8,12 +8,11 @@ use server::storage::offline::Decoder;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::machine::files;
-use crate::target_cluster;
+use crate::user_kubeconfig;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Flags {
-    /// Kubeconfig of the cluster [default: admin.conf on a master].
+    /// Kubeconfig of the cluster [default: admin.conf on a master, or ~/.kube/config].
     #[arg(long, env = "KUBECONFIG", value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// Data directory of a dev cluster, in place of a kubeconfig.
@@ -28,6 +27,9 @@ pub(crate) struct Flags {
 pub(crate) struct Sources {
     flags: Flags,
     pub kubeconfig: PathBuf,
+    /// Namespace of the context.
+    pub namespace: Option<String>,
+    config: client::Config,
     pub client: Client,
     pub catalog: Catalog,
     /// The uid of `kube-system`, by which Kubernetes tools tell clusters apart; absent if the user may not read it.
@@ -36,17 +38,16 @@ pub(crate) struct Sources {
 
 impl Sources {
     pub(crate) async fn open(flags: Flags) -> Result<Self> {
-        let kubeconfig = match &flags.data_dir {
-            Some(dir) => target_cluster::open(Some(dir)).await?.kubeconfig,
-            None => files::admin_kubeconfig(flags.kubeconfig.clone())?,
-        };
-        let client = Client::from_kubeconfig(&kubeconfig)
+        let (context, config) =
+            user_kubeconfig::open(flags.kubeconfig.as_deref(), flags.data_dir.as_deref()).await?;
+        let (kubeconfig, namespace) = (context.file, context.namespace);
+        let client = Client::remote(config.clone())
             .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
         let catalog = Catalog::discover(&client).await.context("reading the cluster's kinds")?;
         let system =
             client.request(http::Method::GET, "/api/v1/namespaces/kube-system", None).await;
         let cluster_id = system.ok().map(|system| system["metadata"]["uid"].clone());
-        Ok(Self { flags, kubeconfig, client, catalog, cluster_id })
+        Ok(Self { flags, kubeconfig, namespace, config, client, catalog, cluster_id })
     }
 
     pub(crate) fn kind(&self, name: &str) -> Result<&ServedKind> {
@@ -56,7 +57,7 @@ impl Sources {
     }
 
     pub(crate) async fn timeline(&self) -> Result<Timeline> {
-        let config = client::kubeconfig::load(&self.kubeconfig)?;
+        let config = &self.config;
         let masters = config.servers.iter().map(|url| {
             Client::remote(client::Config { servers: vec![url.clone()], ..config.clone() })
         });
