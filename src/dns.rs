@@ -48,6 +48,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
 
 /// Client with the Pod's ServiceAccount.
 pub(crate) fn in_cluster() -> Result<Client, client::Error> {
+    Client::remote(in_cluster_config()?)
+}
+
+pub(crate) fn in_cluster_config() -> Result<client::Config, client::Error> {
     let variable = |name: &str| {
         let missing = || format!("{name} is not set: outside a Pod, set --kubeconfig");
         std::env::var(name).map_err(|_| client::Error::Config(missing()))
@@ -55,5 +59,5 @@ pub(crate) fn in_cluster() -> Result<Client, client::Error> {
     let port = variable("KUBERNETES_SERVICE_PORT")?;
     let port = port.parse().map_err(|_| client::Error::Config(format!("port {port:?}")))?;
     let host = variable("KUBERNETES_SERVICE_HOST")?;
-    Client::remote(client::Config::in_cluster(&host, port, Path::new(SERVICE_ACCOUNT))?)
+    client::Config::in_cluster(&host, port, Path::new(SERVICE_ACCOUNT))
 }

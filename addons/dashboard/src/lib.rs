@@ -15,6 +15,7 @@ mod assets;
 mod call;
 mod calls;
 mod config;
+mod credentials;
 mod drills;
 mod exec;
 mod failure;
@@ -39,7 +40,8 @@ mod watch;
 mod websocket;
 mod why;
 
-pub use config::{Access, Config, Credentials};
+pub use config::{Access, Config};
+pub use credentials::Credentials;
 pub use drills::{DrillCluster, OpenDrillCluster};
 
 use futures::future::BoxFuture;

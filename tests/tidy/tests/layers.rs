@@ -42,6 +42,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("drill", &["stdx", "proto", "api", "client", "nftables"]),
     ("backup", &["stdx", "proto", "store", "api", "client"]),
     ("dra", &["api", "client"]),
+    ("dashboard", &["stdx", "api", "client", "scheduler", "backup", "drill", "flows-api"]),
     ("metrics", &["stdx", "api", "client"]),
     ("dns", &["stdx", "api", "client"]),
 ];
