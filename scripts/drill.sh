@@ -5,7 +5,7 @@ trireme=${1:?the binary}; shift
 dir=$(mktemp -d -t trireme-drill.XXXXXX)
 read -ra flags <<<"${DEV_FLAGS:-}"
 # In a session of its own, so that after Ctrl-C the drill can still end its fault.
-setsid setpriv --pdeathsig TERM "$trireme" dev --data-dir "$dir/cluster" --api-port 0 "${flags[@]}" >"$dir/dev.log" 2>&1 &
+setsid setpriv --pdeathsig TERM "$trireme" dev --data-dir "$dir/cluster" --api-port 0 --dashboard=false "${flags[@]}" >"$dir/dev.log" 2>&1 &
 dev=$!
 finish() {
   local code=$?

@@ -84,6 +84,7 @@ pub const CONTROLLERS: &[&Controller] = &[
     &bootstrap::cluster_info::DEF,
     &bootstrap::token_cleaner::DEF,
     &addons::DEF,
+    &addons::dashboard::DEF,
     &addons::dns_spread::DEF,
     &addons::metrics::DEF,
 ];

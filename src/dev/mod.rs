@@ -3,6 +3,7 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod control_socket;
+mod dashboard;
 pub(crate) mod engines;
 mod faults;
 mod hosts;
@@ -15,6 +16,7 @@ mod services;
 mod startup;
 
 use anyhow::{Context, Result, bail};
+use futures::future::OptionFuture;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{File, OpenOptions};
 use std::net::SocketAddr;
@@ -30,6 +32,7 @@ use self::layout::{Cluster, Dir};
 use self::processes::Processes;
 use self::services::UserFlags;
 use self::startup::Startup;
+use crate::dashboard::serving::Serving;
 use crate::machine::ip_families::IpFamilies;
 use crate::node::container_runtime;
 use crate::terminal::{self, Steps};
@@ -87,20 +90,20 @@ pub(crate) struct Args {
     /// Image archives (docker save or OCI layout) to import on every node.
     #[arg(long, value_name = "FILE")]
     import: Vec<PathBuf>,
+    /// Serve the dashboard on 127.0.0.1, and turn its addon on unless the setting dashboard has a value.
+    #[arg(long, env = "TRIREME_DASHBOARD", default_value_t = true, action = clap::ArgAction::Set, value_name = "BOOL")]
+    dashboard: bool,
 }
 
 /// Runs the cluster until SIGINT or SIGTERM.
-pub(crate) async fn run(args: Args) -> Result<()> {
+pub(crate) async fn run(args: Args, gateway: dashboard::Configure) -> Result<()> {
     let mut steps = Steps::start();
     let dir = Dir::new(&args.data_dir)?;
     check_counts(&args)?;
     let root = nix::unistd::geteuid().is_root();
     let known = dir.read()?;
     let runtime = choose_runtime(&args, known.as_ref(), root)?;
-    if runtime != "simulated" {
-        requirements::check_program(&runtime)?;
-        requirements::check().await?;
-    }
+    check_requirements(&runtime).await?;
     let _lock = lock(&dir)?;
     let hosts = root.then(|| Hosts::open(&dir).map(Arc::new)).transpose()?;
     cleanup::clean(&dir, known.as_ref(), hosts.as_deref()).await?;
@@ -152,8 +155,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         control_socket::serve(dir.clone(), processes.clone(), hosts.clone(), shutdown.clone())
             .await?;
         let faults = faults::Faults::serve(&dir, &processes, &shutdown)?;
-        announce(&dir, &steps, api);
+        let dashboard = args.dashboard.then(|| Box::pin(dashboard::start(&dir, &cluster, gateway)));
+        let dashboard = OptionFuture::from(dashboard).await.flatten();
+        announce(&dir, &steps, api, dashboard.as_ref());
         interrupted.await;
+        OptionFuture::from(dashboard.map(Serving::stop)).await;
         faults.close().await;
         terminal::note("stopping nodes, then masters");
     }
@@ -161,6 +167,14 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     processes.end_all().await;
     cleanup::clean(&dir, Some(&cluster), hosts.as_deref()).await?;
     outcome.map(drop)
+}
+
+async fn check_requirements(runtime: &str) -> Result<()> {
+    if runtime != "simulated" {
+        requirements::check_program(runtime)?;
+        requirements::check().await?;
+    }
+    Ok(())
 }
 
 /// Opens the port of the load balancer.
@@ -187,12 +201,13 @@ async fn prepare_hosts(
     images::import(dir, cluster, archives).await
 }
 
-fn announce(dir: &Dir, steps: &Steps, api: Duration) {
+fn announce(dir: &Dir, steps: &Steps, api: Duration, dashboard: Option<&Serving>) {
     let (seconds, api) = (steps.elapsed().as_secs_f64(), api.as_secs_f64());
     let path = dir.path().display();
     terminal::line(format!("ready in {seconds:.2} s (API {api:.2} s): {path}/kubeconfig"));
     let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     terminal::note(format!("  use it:   {}", crate::shell::setup_line(&program, dir.path())));
+    dashboard.into_iter().for_each(dashboard::announce);
     terminal::note("  stop it:  Ctrl-C (keeps the data)");
 }
 

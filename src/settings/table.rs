@@ -6,6 +6,7 @@ use super::names;
 use crate::backup::settings as backups;
 
 pub(crate) const API_ADDRESS: &str = "api-address";
+pub(crate) const DASHBOARD: &str = "dashboard";
 pub(crate) const ENDPOINT: &str = "control-plane-endpoint";
 pub(crate) const TLS_SAN: &str = "tls-san";
 pub(crate) const UPSTREAM_METRICS: &str = "upstream-metrics";
@@ -55,6 +56,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
         default: "7",
         help: "number of days whose last backup is kept too",
         check: |text| backups::count(text, 0).map(drop),
+    },
+    Setting {
+        name: DASHBOARD,
+        default: "false",
+        help: "whether the dashboard runs in the cluster, as Service kube-system/dashboard",
+        check: |text| Ok(text.parse::<bool>().map(drop)?),
     },
     Setting {
         name: "drills",

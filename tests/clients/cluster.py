@@ -102,7 +102,7 @@ class Cluster(Kubernetes):
         self.binary = os.path.realpath(context.binary)
         self.masters = [f'master-{number}' for number in range(1, masters + 1)]
         self.arguments = [
-            '--api-port=0', f'--masters={masters}', f'--nodes={nodes}', f'--runtime={runtime}',
+            '--api-port=0', f'--masters={masters}', f'--nodes={nodes}', f'--runtime={runtime}', '--dashboard=false',
             '--node-flag=--resolv-conf=/dev/null', *(f'--import={image}' for image in images), *flags]
 
     def __enter__(self) -> Self:

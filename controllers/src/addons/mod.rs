@@ -7,6 +7,7 @@
 //! addon, disable it.
 
 mod cloud_controller_manager;
+pub(crate) mod dashboard;
 mod dns;
 mod dns_custom;
 pub(crate) mod dns_spread;
@@ -73,6 +74,7 @@ impl Object {
 pub(crate) const ADDONS: &[&Addon] = &[
     // One per line.
     &cloud_controller_manager::ADDON,
+    &dashboard::ADDON,
     &dns::ADDON,
     &local_storage::DEF,
     &metrics::ADDON,

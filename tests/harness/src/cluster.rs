@@ -108,6 +108,8 @@ impl Cluster {
             .arg(format!("--data-dir={}", self.dir().display()))
             // Pods must not query the DNS servers of this machine.
             .arg("--node-flag=--resolv-conf=/dev/null")
+            // The addon's Pod would appear in the middle of a test; `--dashboard=true` asks for it.
+            .env("TRIREME_DASHBOARD", "false")
             .args(&self.options.flags)
             .envs(self.options.notify_socket.iter().map(|path| ("NOTIFY_SOCKET", path)))
             .stdin(Stdio::null())
