@@ -1,5 +1,5 @@
 // The views under /resources: all kinds, the list of one, and an object.
-import { discoveryError, kindById, listUrl, refreshKinds, useKinds } from "../core/kinds.js";
+import { discoveryError, kindByName, listUrl, refreshKinds, useKinds } from "../core/kinds.js";
 import { useNamespace } from "../core/namespaces.js";
 import { useLocation } from "../core/router.js";
 import { useStore } from "../core/store.js";
@@ -17,7 +17,7 @@ export function Resources() {
   const [, id, ...names] = segments;
   const kinds = useKinds();
   const error = useStore(discoveryError);
-  const kind = id && (kindById(id) ?? kinds.find(({ plural, shortNames }) => plural === id || shortNames.includes(id)));
+  const kind = id && kindByName(id);
   useEffect(() => {
     if (id && !kind && kinds.length) refreshKinds();
   }, [id]);

@@ -41,6 +41,16 @@ export function kindById(id) {
 }
 
 /**
+ * Finds a kind by any name that kubectl takes for it.
+ * @param {string} name
+ */
+export function kindByName(name) {
+  return (
+    kindById(name) ?? kinds.get().find((it) => [it.plural, it.kind.toLowerCase(), ...it.shortNames].includes(name))
+  );
+}
+
+/**
  * Finds a kind by its group and name, and returns it in the given version.
  * @param {string} apiVersion
  * @param {string} name

@@ -37,8 +37,11 @@ export function pickNamespace(namespace) {
 export function followNamespaces() {
   let fallback = "";
   const follow = () => {
-    const namespace =
-      currentLocation.get().query.get("namespace") ?? ((showsObject() && pickedNamespace.get()) || fallback);
+    const { query, segments } = currentLocation.get();
+    // An object's page keeps the pick, but never shows another namespace than the object's.
+    const kept = showsObject() && pickedNamespace.get();
+    const implied = kept && segments.length > 3 ? segments[2] : kept;
+    const namespace = query.get("namespace") ?? (implied || fallback);
     pickedNamespace.set(namespace);
     if (!namespace || visited.get().includes(namespace)) return;
     visited.set([namespace, ...visited.get()].slice(0, MAX_VISITED));

@@ -3,8 +3,8 @@ import { createStore, useStore } from "./store.js";
 import { useLayoutEffect } from "./view.js";
 
 export const currentLocation = createStore(parse(new URL(location.href)));
-/** Number of components with unsaved work. */
-let guards = 0;
+/** @type {Set<{question: string}>} */
+const guards = new Set();
 
 export function useLocation() {
   return useStore(currentLocation);
@@ -48,13 +48,12 @@ export function useQuery(name, fallback = "") {
  * Asks before the user leaves the view or tab.
  * @param {boolean} active
  */
-export function useLeaveGuard(active) {
+export function useLeaveGuard(active, question = "Discard your unsaved changes?") {
   useLayoutEffect(() => {
-    guards += Number(active);
-    return () => {
-      guards -= Number(active);
-    };
-  }, [active]);
+    const guard = { question };
+    if (active) guards.add(guard);
+    return () => void guards.delete(guard);
+  }, [active, question]);
 }
 
 /** Takes over the page's own links and the browser's history. */
@@ -65,7 +64,7 @@ export function startRouter() {
     else history.pushState(null, "", currentLocation.get().url);
   });
   addEventListener("beforeunload", (event) => {
-    if (guards) event.preventDefault();
+    if (guards.size) event.preventDefault();
   });
   addEventListener("click", (event) => {
     if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
@@ -81,7 +80,7 @@ export function startRouter() {
 function mayLeave(next) {
   const { path, query } = currentLocation.get();
   const stays = next.pathname === path && next.searchParams.get("tab") === query.get("tab");
-  return stays || !guards || window.confirm("Discard your unsaved changes?");
+  return stays || [...guards].every(({ question }) => window.confirm(question));
 }
 
 /** @param {URL} url */

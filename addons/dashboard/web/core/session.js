@@ -35,7 +35,9 @@ export function startSession() {
     if (location.hash.startsWith("#token=")) location.reload();
   });
   addEventListener("storage", ({ key, newValue }) => {
-    if (key === KEY && (!newValue || login.get().phase !== "in")) location.reload();
+    if (key !== KEY) return;
+    if (newValue) resume(null);
+    else location.reload();
   });
   const token = new URLSearchParams(location.hash.slice(1)).get("token");
   if (token) history.replaceState(null, "", location.pathname + location.search);
@@ -45,9 +47,7 @@ export function startSession() {
 /** @param {string} token */
 export async function signIn(token) {
   await exchange(token);
-  // After an earlier session, a fresh page leaves nothing of that user's data in memory.
-  if (session.get().user) location.reload();
-  else await resume(null);
+  await resume(null);
 }
 
 export async function signOut() {
@@ -72,8 +72,8 @@ async function resume(token) {
       });
     }
     secret.set(storage().getItem(KEY));
-    if (secret.get()) session.set(await request("/gateway/session"));
-    login.set(secret.get() ? { phase: "in" } : { phase: "out", mode, reason });
+    if (secret.get()) enter(await request("/gateway/session"));
+    else login.set({ phase: "out", mode, reason });
   } catch (thrown) {
     const error = /** @type {Failure} */ (thrown);
     if (error.code === 401) {
@@ -83,6 +83,20 @@ async function resume(token) {
       setTimeout(resume, RETRY_MS, secret.get() ? null : token);
     }
   }
+}
+
+/**
+ * Drafts in memory outlast a new login of the same user. Another user or cluster gets a fresh page.
+ * @param {Session} next
+ */
+function enter(next) {
+  const { user, cluster } = session.get();
+  if (user && (user !== next.user || cluster !== next.cluster)) {
+    location.reload();
+    return;
+  }
+  session.set(next);
+  login.set({ phase: "in" });
 }
 
 /** @param {string} token */

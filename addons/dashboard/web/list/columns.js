@@ -1,6 +1,6 @@
 // Turns the columns of the API server's Table, the ones that kubectl prints, into cells and sort keys.
 import { duration, parseDuration, quantity } from "../core/format.js";
-import { isBuiltIn, objectUrl } from "../core/kinds.js";
+import { isBuiltIn, kindByName, objectUrl } from "../core/kinds.js";
 import { readinessTone } from "../core/status.js";
 import { html } from "../core/view.js";
 import { Age, Badge, Status, useNow } from "../ui/indicators.js";
@@ -16,6 +16,7 @@ import { natural } from "./sorting.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {string} [description]
+ * @property {boolean} [isStatus] Holds one of a few words.
  * @property {(row: Row) => string} text For the tooltip and the width.
  * @property {(row: Row) => View} cell
  * @property {(row: Row) => string | number} order
@@ -91,7 +92,8 @@ function columnOf(kind, { name: title, type, format, description }, at) {
     if (ABSENT.test(value)) return html`<span class="muted">–</span>`;
     if (elapsed || value.endsWith(" ago)")) return html`<${Ticking} text=${value} since=${row.received} />`;
     if (title === "Node") return html`<a class="quiet" href=${objectUrl("nodes", "", value)}>${value}</a>`;
-    return status ? statusCell(kind, value) : value;
+    if (kind.kind === "Event" && title === "Object") return involvedCell(row, value);
+    return status ? statusCell(kind, row, value) : value;
   };
   /** @param {Row} row */
   const order = (row) => {
@@ -100,19 +102,30 @@ function columnOf(kind, { name: title, type, format, description }, at) {
     const number = elapsed ? 1000 * parseDuration(value) - row.received : plain;
     return Number.isNaN(number) ? natural(value) : number;
   };
-  return { title, description, text, cell, order };
+  return { title, description, text, cell, order, isStatus: status && /^(status|phase|state|type)$/i.test(title) };
 }
 
 /**
  * @param {Kind} kind
+ * @param {Row} row
  * @param {string} value
  */
-function statusCell(kind, value) {
+function statusCell(kind, row, value) {
   const [, ready, wanted] = /^(\d+)\/(\d+)$/.exec(value) ?? [];
-  // A Pod's colour is in its Status column.
-  if (wanted && kind.id !== "pods")
+  // A Pod's colour is in its Status column, unless that says Running of a Pod that is not ready.
+  if (wanted && (kind.id !== "pods" || (ready !== wanted && row.cells.includes("Running"))))
     return html`<${Status} text=${value} tone=${readinessTone(Number(ready), Number(wanted))} />`;
   return /^\d/.test(value) ? value : html`<${Status} text=${value} />`;
+}
+
+/**
+ * @param {Row} event
+ * @param {string} value Such as `pod/web`.
+ */
+function involvedCell(event, value) {
+  const [singular = "", name] = value.split("/");
+  const kind = kindByName(singular);
+  return kind && name ? html`<a href=${objectUrl(kind, event.namespace, name)}>${value}</a>` : value;
 }
 
 /**

@@ -15,6 +15,9 @@ const CELL_EXTRA_PX = 40;
 /** Longer texts are cut off before the table scrolls sideways. */
 const UNCUT_CHARACTERS = 28;
 
+/** Restored on the way back from an object. */
+let lastScroll = { selection: "", top: 0 };
+
 /**
  * `sample` decides the widths, which thus hold still during a search. A new `selection` scrolls to the top.
  * @param {{label: string, columns: Column[], rows: Row[], sample: Row[], selection: string, sort: string,
@@ -26,8 +29,12 @@ export function Grid({ label, columns, rows, sample, selection, sort, onSort, on
   const marked = useMarkedRow(scroller, rows, onOpen);
   const layout = useMemo(() => layoutOf(columns, sample), [columns, sample]);
   useLayoutEffect(() => {
-    scroller.current?.scrollTo({ top: 0 });
+    scroller.current?.scrollTo({ top: lastScroll.selection === selection ? lastScroll.top : 0 });
   }, [selection]);
+  const onScroll = () => {
+    lastScroll = { selection, top: scroller.current?.scrollTop ?? 0 };
+    setTop(Math.floor(lastScroll.top / ROW_PX));
+  };
   // The screen's height covers any size of the window.
   const inSight = Math.ceil(Math.max(innerHeight, screen.height) / ROW_PX) + 2 * OVERSCAN_ROWS;
   const first = Math.max(0, Math.min(top - OVERSCAN_ROWS, rows.length - inSight));
@@ -37,7 +44,7 @@ export function Grid({ label, columns, rows, sample, selection, sort, onSort, on
   );
   return html`<div class="list-grid" role="grid" tabindex="0" aria-label=${label} aria-rowcount=${rows.length + 1}
     aria-activedescendant=${marked < 0 ? undefined : `list-row-${marked}`} ref=${scroller} style=${layout}
-    onScroll=${() => setTop(Math.floor((scroller.current?.scrollTop ?? 0) / ROW_PX))}>
+    onScroll=${onScroll}>
     <div class="list-head" role="row" aria-rowindex="1">
       ${columns.map((column) => html`<${Heading} column=${column} sort=${sort} onSort=${onSort} />`)}
     </div>

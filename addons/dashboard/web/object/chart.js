@@ -17,7 +17,7 @@ await stylesheet(new URL("../vendor/uplot/uplot.css", import.meta.url));
  * @property {string} colour A CSS variable.
  */
 
-const MIN_SPAN_SECONDS = 60;
+const MIN_SPAN_SECONDS = 15;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
 /** @param {Props} props */

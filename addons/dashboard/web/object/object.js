@@ -1,8 +1,10 @@
 // The page of one object: its header, actions and tabs.
+import { withQuery } from "../core/api.js";
 import { listUrl } from "../core/kinds.js";
 import { setQuery, useQuery } from "../core/router.js";
 import { toneOf } from "../core/status.js";
 import { html, stylesheet } from "../core/view.js";
+import { Button } from "../ui/controls.js";
 import { Badge } from "../ui/indicators.js";
 import { PageHeader, Tabs } from "../ui/layout.js";
 import { Lazy } from "../ui/lazy.js";
@@ -30,9 +32,11 @@ export function ObjectPage({ kind, namespace, name }) {
   const tabs = TABS.filter(({ applies }) => applies?.(object) ?? true);
   const tab = tabs.find(({ id }) => id === wanted) ?? tabs[0];
   const ending = missing ? "Deleted" : deletionTimestamp && "Terminating";
-  const { status, tone } = ending ? { status: ending, tone: undefined } : describe(kind, object);
+  /** @type {Partial<ReturnType<typeof describe>>} */
+  const { status, tone, onMap } = ending ? { status: ending } : describe(kind, object);
   const select = (/** @type {string} */ id) => setQuery({ tab: id === "summary" ? null : id }, { replace: false });
   return html`<${PageHeader} title=${name} crumbs=${crumbs} badge=${status && html`<${Badge} tone=${tone ?? toneOf(status)}>${status}<//>`}>
+      ${onMap && html`<${Button} icon="waypoints" label="Show on the map" href=${withQuery("/map", onMap)} />`}
       ${!missing && html`<${Lazy} key=${uid} quiet load=${loadActions} kind=${kind} object=${object} />`}
     <//>
     ${missing && html`<${Notice} tone="warn" title="This ${kind.kind} was deleted">This is its last known state.<//>`}

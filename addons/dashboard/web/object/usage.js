@@ -2,7 +2,7 @@
 //
 // The metrics API has only the latest sample, so a chart's past is what this tab has read.
 import { useRequest } from "../core/api.js";
-import { quantity } from "../core/format.js";
+import { parseDuration, quantity } from "../core/format.js";
 import { kindById } from "../core/kinds.js";
 import { metricsPath, RESOURCES, usageOf } from "../core/metrics.js";
 import { podSelector } from "../core/selectors.js";
@@ -77,7 +77,11 @@ function record(uid, metrics) {
   const samples = (histories.get(uid) ?? []).filter((sample) => sample.time > time - HISTORY_SECONDS);
   if (!metrics.length) return samples;
   if (time - (samples.at(-1)?.time ?? time) > GAP_SECONDS) samples.push({ time: time - 1, values: [] });
-  samples.push({ time, values: RESOURCES.map(({ name }) => usageOf(metrics, name)) });
+  const values = RESOURCES.map(({ name }) => usageOf(metrics, name));
+  // A sample stands for its whole window, so the first one is a line already.
+  const windowSeconds = parseDuration(String(metrics[0].window).replace(/\.\d+/, ""));
+  if (!samples.length && windowSeconds) samples.push({ time: time - windowSeconds, values });
+  samples.push({ time, values });
   histories.delete(uid);
   histories.set(uid, samples);
   for (const old of [...histories.keys()].slice(0, -MAX_HISTORIES)) histories.delete(old);

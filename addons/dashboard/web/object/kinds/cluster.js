@@ -14,6 +14,7 @@ export function node(object) {
   const { allocatable: free, nodeInfo = {} } = status;
   return {
     status: `${readiness(object) ?? "Unknown"}${spec.unschedulable ? ",SchedulingDisabled" : ""}`,
+    onMap: { level: "pod", focus: `host/${metadata.name}` },
     related: [{ id: "pods", fieldSelector: `spec.nodeName=${metadata.name}` }],
     facts: [
       ["Addresses", lines(status.addresses, (it) => html`${code(it.address)} <span class="muted">${it.type}</span>`)],
@@ -34,7 +35,7 @@ export function namespace({ metadata, status }) {
     id,
     namespace: metadata.name,
   }));
-  return { status: status.phase, related, facts: [] };
+  return { status: status.phase, related, facts: [], onMap: { namespace: metadata.name } };
 }
 
 /** @type {Describe} */

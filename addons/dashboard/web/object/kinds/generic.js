@@ -14,6 +14,7 @@
  * @property {Relation[]} [related] Live lists of other objects.
  * @property {string[]} [owns] Kinds in which to look for owned objects.
  * @property {Json} [podSpec]
+ * @property {import("../../core/api.js").Query} [onMap] Query of the map that shows the object.
  *
  * @typedef {(object: KubeObject) => Description} Describe
  */

@@ -3,7 +3,7 @@ import { duration } from "../../core/format.js";
 import { podSelector } from "../../core/selectors.js";
 import { podStatus, readinessTone } from "../../core/status.js";
 import { ago, code, lines, link, pairs, reference } from "../values.js";
-import { conditionsOf } from "./generic.js";
+import { conditionsOf, readiness } from "./generic.js";
 
 /** @import {Json, KubeObject} from "../../core/api.js" */
 /** @import {Describe} from "./generic.js" */
@@ -11,8 +11,13 @@ import { conditionsOf } from "./generic.js";
 /** @type {Describe} */
 export function pod(object) {
   const { metadata, spec, status } = object;
+  const { namespace, name } = metadata;
+  const word = podStatus(object);
   return {
-    status: podStatus(object),
+    ...(word === "Running" && readiness(object) !== "Ready"
+      ? { status: "Running, not ready", tone: "warn" }
+      : { status: word }),
+    onMap: status.phase === "Running" ? { namespace, level: "pod", selected: `pod/${namespace}/${name}` } : undefined,
     podSpec: spec,
     facts: [
       ["Message", status.message],
@@ -20,7 +25,7 @@ export function pod(object) {
       ["Pod IP", lines(status.podIPs, ({ ip }) => code(ip))],
       ["Network", spec.hostNetwork && "The host's"],
       ["Started", ago(status.startTime)],
-      ["Service account", link("serviceaccounts", metadata.namespace, spec.serviceAccountName)],
+      ["Service account", link("serviceaccounts", namespace, spec.serviceAccountName)],
       ["QoS class", status.qosClass],
       ["Priority class", link("priorityclasses.scheduling.k8s.io", "", spec.priorityClassName)],
       ["Restart policy", spec.restartPolicy],
@@ -35,7 +40,13 @@ export function replicated(object) {
   const wanted = spec.replicas ?? status.desiredNumberScheduled ?? 0;
   const ready = status.readyReplicas ?? status.numberReady ?? 0;
   const strategy = spec.strategy ?? spec.updateStrategy;
+  const { namespace, name } = metadata;
   return {
+    // The map shows a ReplicaSet as its Deployment.
+    onMap:
+      object.kind === "ReplicaSet"
+        ? undefined
+        : { namespace, selected: `workload/${namespace}/${object.kind}/${name}` },
     status: `${ready}/${wanted} ready`,
     tone: readinessTone(ready, wanted),
     podSpec: spec.template?.spec,
@@ -50,7 +61,7 @@ export function replicated(object) {
       ["Revision", metadata.annotations?.["deployment.kubernetes.io/revision"] ?? status.updateRevision],
       ["Strategy", strategy?.type],
       ["Rolling update", pairs(strategy?.rollingUpdate)],
-      ["Service", link("services", metadata.namespace, spec.serviceName)],
+      ["Service", link("services", namespace, spec.serviceName)],
       ["Selector", code(podSelector(object))],
       ["Node selector", pairs(spec.template?.spec?.nodeSelector)],
     ],
