@@ -40,20 +40,13 @@ pub(crate) enum Form {
     Objects,
     /// Rows of a `Table`; objects if the server has no tables.
     Table,
-    Metadata,
 }
 
 impl Form {
-    fn media_type(self, is_list: bool) -> &'static str {
+    fn media_type(self) -> &'static str {
         match self {
             Self::Objects => "application/json",
             Self::Table => "application/json;as=Table;g=meta.k8s.io;v=v1,application/json",
-            Self::Metadata if is_list => {
-                "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json"
-            }
-            Self::Metadata => {
-                "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
-            }
         }
     }
 }
@@ -187,7 +180,7 @@ impl Reader {
         let is_first = self.position.r#continue.is_empty();
         let limit = if is_first { FIRST_PAGE_ITEMS } else { PAGE_ITEMS };
         let path = self.path(&[("limit", limit), ("continue", &self.position.r#continue)]);
-        let request = http::Request::get(path).header("accept", self.source.form.media_type(true));
+        let request = http::Request::get(path).header("accept", self.source.form.media_type());
         let request = request
             .body(Bytes::new())
             .map_err(|error| Error::refused(400, "BadRequest", &error.to_string()))?;
@@ -216,7 +209,7 @@ impl Reader {
             ("timeoutSeconds", WATCH_SECONDS),
             ("resourceVersion", &self.position.resource_version),
         ]);
-        let accept = self.source.form.media_type(false);
+        let accept = self.source.form.media_type();
         self.step = Step::Watch(self.client.watch_path(path, Some(accept)).await?);
         if std::mem::take(&mut self.is_failing) {
             self.ready.push_back(Update::Synced);
