@@ -131,7 +131,10 @@ impl Drill {
                 jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
             let outcome = stop.guard(Box::pin(run.steps())).await;
             let outcome = outcome.unwrap_or_else(|| Err(Error::Failed("interrupted".into())));
-            let Run { mut observer, plan: Plan { mut report, .. }, has_fault, .. } = run;
+            let Run { mut observer, plan: Plan { mut report, .. }, has_fault, open, .. } = run;
+            if let Some(step) = open {
+                step.end(&mut report, observer.timeline.now());
+            }
             let ends = report.steps.iter().filter_map(|step| Some(step.times?.end_ms));
             report.duration_ms = ends.max().unwrap_or_else(|| observer.timeline.now());
             report.timeline = observer.timeline.lanes(&report.steps, report.duration_ms);
