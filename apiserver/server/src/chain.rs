@@ -254,15 +254,12 @@ async fn authorized(
         };
     }
     if let Some(handler) = server.cluster_status.get().filter(|_| is_status_request(&info)) {
-        return crate::cluster_status::serve(handler, &server.storage, form).await;
+        return json_or_failure(handler(server.storage.clone()).await, form);
     }
     if let Some(handler) = server.faults.get().filter(|_| info.group == crate::faults::GROUP) {
         let (storage, body) = (server.storage.clone(), read(request.body).await);
         let serving = crate::faults::serve(handler, storage, info, request.user.name.clone(), body);
-        return match Box::pin(serving).await {
-            Ok(json) => respond::respond(200, "application/json", stdx::serve::full(json)),
-            Err(status) => respond::failure(form, &status),
-        };
+        return json_or_failure(Box::pin(serving).await, form);
     }
     let aggregated = match info.prefix.as_str() {
         // An APIService for their group must not take the nodes' Leases away.
@@ -299,6 +296,13 @@ async fn authorized(
         (Ok(response), Some(handshake)) => handshake.watch(response),
         (Ok(response), None) => response,
         (Err(status), _) => respond::failure(form, &status),
+    }
+}
+
+fn json_or_failure(outcome: Result<String, Status>, form: Form) -> Response<Body> {
+    match outcome {
+        Ok(json) => respond::respond(200, "application/json", stdx::serve::full(json)),
+        Err(status) => respond::failure(form, &status),
     }
 }
 
