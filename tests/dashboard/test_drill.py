@@ -15,7 +15,7 @@ class Drill(DashboardTest):
 
     def plan(self, step):
         page = self.open("/drill")
-        page.get_by_label("Time between writes").select_option("250")
+        page.get_by_label("Time between writes").select_option("200")
         page.get_by_label("Measure Services and DNS").uncheck()
         page.get_by_label("Steps in YAML").fill(f"steps: [{{{step}}}]")
         self.button("Show plan").click()
@@ -43,6 +43,7 @@ class Drill(DashboardTest):
         draft = {"scenario": f"steps: [{{{step}}}]", "intervalMs": 250}
         return self.page.request.post("/gateway/drills", headers=headers, data=draft).json()["message"]
 
+    @slow
     @disruptive
     def test_a_drill_of_one_step_passes_and_has_a_report(self):
         self.start("fault: kill, target: store-leader, duration: 1s")
@@ -66,6 +67,7 @@ class Drill(DashboardTest):
         self.screenshot("drill-running")
         self.button("Stop drill").click()
         expect(self.page.locator("main")).to_contain_text("Drill inconclusive")
+        expect(self.page.locator(".drill-fault")).to_be_visible()
         self.until_repaired()
         self.assertEqual(self.namespaces_of_drills(), [])
 
@@ -79,7 +81,6 @@ class Drill(DashboardTest):
         self.until_repaired()
         self.assertEqual(self.namespaces_of_drills(), [])
 
-    @slow
     @disruptive
     def test_a_drill_that_would_cost_the_quorum_is_refused(self):
         step = "fault: kill, target: masters"

@@ -5,7 +5,7 @@ import re
 import signal
 
 from harness import DashboardTest, disruptive, slow
-from manifests import pod, workload
+from manifests import RBAC, manifest, pod, rule, workload
 from playwright.sync_api import expect
 
 
@@ -22,11 +22,11 @@ class Overview(DashboardTest):
     def leader(self):
         return self.until("a master leads", lambda: [m for m in self.cluster.members() if m["role"] == "leader"])[0]
 
-    def fail_masters(self, names, fault="kill", repair="start"):
+    def fail_masters(self, names):
         self.addCleanup(self.until, "the masters serve again", lambda: all(map(self.cluster.serves, names)))
         for name in names:
-            self.cluster.host(fault, name)
-            self.addCleanup(self.cluster.host, repair, name)
+            self.cluster.host("kill", name)
+            self.addCleanup(self.cluster.host, "start", name)
 
     def test_masters_nodes_and_a_failed_pod_are_shown(self):
         page = self.open(f"/?namespace={self.namespace}")
@@ -51,6 +51,7 @@ class Overview(DashboardTest):
         self.delete(stuck)
         expect(self.card("Problems")).to_contain_text("No problems found")
 
+    @slow
     def test_a_limited_user_sees_only_the_own_namespace(self):
         self.create(pod("own", schedulingGates=[{"name": "example.com/wait"}]))
         page = self.open("/", user=self.limited_user())
@@ -60,6 +61,19 @@ class Overview(DashboardTest):
         expect(self.card("Problems")).to_contain_text("Not checked: masters, Nodes")
         expect(page.locator("main")).not_to_contain_text("master-1")
         self.screenshot("overview-limited")
+
+    @slow
+    def test_leases_tell_the_leaders_without_the_status_route(self):
+        user = self.limited_user()
+        subject = {"kind": "ServiceAccount", "name": user.name, "namespace": self.namespace}
+        self.create(
+            manifest(f"{RBAC}/v1", "ClusterRole", user.name, rules=[rule(resources="leases")]),
+            manifest(f"{RBAC}/v1", "ClusterRoleBinding", user.name, subjects=[subject],
+                     roleRef={"apiGroup": RBAC, "kind": "ClusterRole", "name": user.name}),
+        )
+        self.open("/", user=user)
+        expect(self.card("Masters")).to_contain_text("You need the permission")
+        expect(self.row("Leaders", "Controllers")).to_contain_text("master-")
 
     @disruptive
     def test_a_killed_leader_is_shown_and_its_failover_is_remembered(self):

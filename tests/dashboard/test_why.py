@@ -12,7 +12,7 @@ class Why(DashboardTest):
 
     def test_each_node_has_its_obstacle_and_a_change_is_suggested(self):
         card = self.explanation()
-        expect(card).to_contain_text("lower the CPU request")
+        expect(card).to_contain_text("lower the Pod's CPU request")
         expect(card.get_by_role("row", name="node-2")).to_contain_text("cpu", ignore_case=True)
         self.screenshot("why")
 

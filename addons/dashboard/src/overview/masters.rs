@@ -14,6 +14,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const REFUSED_INTERVAL: Duration = Duration::from_secs(30);
 /// A master waits 3 s for a silent peer, and the client as long for a silent master.
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// Time by which the other masters may delay bad news.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(super) async fn poll(user: &User, sink: &Sink) -> Result<(), Status> {
     loop {
@@ -55,5 +57,5 @@ async fn of_majority(user: &User) -> Option<Value> {
             async move { ask(&client).await.ok().filter(|one| !lacks_quorum(one)).ok_or(()) };
         requests.push(request.boxed());
     }
-    Some(select_ok(requests).await.ok()?.0)
+    Some(tokio::time::timeout(MAJORITY_TIMEOUT, select_ok(requests)).await.ok()?.ok()?.0)
 }

@@ -1,3 +1,5 @@
+//! Summaries of rows and nodes.
+
 use jiff::Timestamp;
 use serde_json::{Value, json};
 

@@ -9,7 +9,7 @@ import { Plan } from "./plan.js";
 /** @import {Input} from "../ui/controls.js" */
 /** @import {Draft} from "./plan.js" */
 
-const INTERVALS = [25, 100, 250].map((ms) => ({ id: String(ms), label: `${ms} ms` }));
+const INTERVALS = [25, 100, 200].map((ms) => ({ id: String(ms), label: `${ms} ms` }));
 const SYNTAX =
   "Faults: kill, freeze, cut, one-way-cut, rolling-restart. Targets: store-leader, store-follower, scheduler, " +
   "controllers, address, master, masters, node, nodes, zone, zone/NAME, host/NAME.";
@@ -19,7 +19,7 @@ const edited = createStore(/** @type {Draft | null} */ (null));
 
 /** @param {{scenarios: {title: string, description: string, text: string}[]}} props */
 export function Setup({ scenarios }) {
-  const [first] = useState({ scenario: scenarios[0]?.text ?? "", intervalMs: 25, maxPause: "", probesServices: true });
+  const [first] = useState({ scenario: scenarios[0]?.text ?? "", intervalMs: 100, maxPause: "", probesServices: true });
   const draft = useStore(edited) ?? first;
   const [planned, setPlanned] = useState(draft);
   const type = (/** @type {keyof Draft} */ field) => (/** @type {Input} */ event) =>

@@ -39,7 +39,7 @@ export function HistoryTab({ kind, object }) {
   const item = (/** @type {Entry} */ entry) => html`<button type="button" key=${entry.revision} class="history-item"
     aria-pressed=${entry === current} onClick=${() => setRevision(String(entry.revision))}>
     <span class="row"><${Badge} tone=${TONES[entry.operation]}>${entry.operation}<//><span class="muted">${dateTime(entry.time)}</span></span>
-    <strong class="truncate">${entry.writers.join(", ") || "unknown writer"}</strong>
+    <strong class="truncate">${entry.writers.join(", ") || "writer not recorded"}</strong>
     <span class="truncate mono muted">${entry.differences.map(({ path }) => path).join(", ")}</span>
   </button>`;
   const reveal = html`<${Button} small icon=${reveals ? "eye-off" : "eye"} onClick=${() => setReveals(!reveals)}>

@@ -2,6 +2,7 @@
 import { html, useState } from "../core/view.js";
 import { Diff } from "../editor/diff.js";
 import { toYaml } from "../editor/document.js";
+import { isRounded } from "../editor/exact.js";
 import { CopyButton, Segmented } from "../ui/controls.js";
 import { Card } from "../ui/layout.js";
 import { Table } from "../ui/table.js";
@@ -40,9 +41,10 @@ export function Version({ entry: { revision, operation, object, differences }, p
   }
   const before = operation === "updated" && previous?.object;
   const text = textOf(object);
+  const rounded = html`<span class="muted">Integers above 2^53 are rounded here</span>`;
   const controls = html`${actions}
     ${before && html`<${Segmented} label="Form" options=${FORMS} value=${form} onChange=${setForm} />`}
-    <${CopyButton} text=${text} label="Copy this version" />`;
+    ${isRounded(object) ? rounded : html`<${CopyButton} text=${text} label="Copy this version" />`}`;
   return html`<${Card} title=${title} actions=${controls}>
     ${before && form === "changes" ? html`<${Diff} key=${revision} before=${textOf(before)} after=${text} />` : html`<pre class="history-text">${text}</pre>`}
   <//>`;

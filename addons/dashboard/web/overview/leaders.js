@@ -13,7 +13,7 @@ import { SourceCard } from "./source-card.js";
 
 const LEASES_PATH = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const LEASES = Object.entries({ scheduler: "kube-scheduler", controllers: "kube-controller-manager" });
-const FIRST_FAILOVERS = 5;
+const FIRST_FAILOVERS = 6;
 
 /** @type {Column<Holding>[]} */
 const HOLDING_COLUMNS = [
@@ -54,7 +54,7 @@ export function Leaders({ masters }) {
 export function Failovers({ masters }) {
   const [showsAll, setShowsAll] = useState(false);
   const all = masters.data?.failovers ?? [];
-  const more = html`<${Button} small variant="ghost" onClick=${() => setShowsAll(!showsAll)}>
+  const more = html`<${Button} small onClick=${() => setShowsAll(!showsAll)}>
     ${showsAll ? "Show fewer" : `Show all ${all.length}`}
   <//>`;
   const content = (/** @type {Masters} */ { failovers }) => html`<${Table} label="Failovers" columns=${FAILOVER_COLUMNS}

@@ -40,10 +40,15 @@ export function Overview() {
     <${Totals} masters=${masters} nodes=${nodes} pods=${pods} workloads=${workloads} />
     <${Problems} masters=${masters} censuses=${[nodes, ...workloads, pods]} />
     <div class="overview-cards">
-      <${MastersCard} masters=${masters} />
-      <${Leaders} masters=${masters} />
-      <${NodesCard} nodes=${nodes} />
-      ${!masters.error && html`<${Failovers} masters=${masters} /><${Backups} masters=${masters} />`}
+      <div class="stack">
+        <${MastersCard} masters=${masters} />
+        <${NodesCard} nodes=${nodes} />
+        ${!masters.error && html`<${Backups} masters=${masters} />`}
+      </div>
+      <div class="stack">
+        <${Leaders} masters=${masters} />
+        ${!masters.error && html`<${Failovers} masters=${masters} />`}
+      </div>
     </div>`;
 }
 

@@ -22,7 +22,7 @@ export function Problems({ masters, censuses }) {
   const [isOpen, setOpen] = useState(false);
   const rows = [...ofMasters(masters), ...censuses.flatMap((census) => ofObjects(census, isOpen))];
   const hidden = censuses.reduce((sum, { data }) => sum + Math.max(0, (data?.failing ?? 0) - FIRST_PROBLEMS), 0);
-  const more = html`<${Button} small variant="ghost" onClick=${() => setOpen(!isOpen)}>
+  const more = html`<${Button} small onClick=${() => setOpen(!isOpen)}>
     ${isOpen ? "Show fewer" : plural(hidden, "more problem")}
   <//>`;
   return html`<${Card} title="Problems" flush actions=${hidden > 0 && more}>

@@ -2,8 +2,9 @@
 import { count, plural } from "../core/format.js";
 import { listUrl } from "../core/kinds.js";
 import { html } from "../core/view.js";
+import { Age } from "../ui/indicators.js";
 import { Stat } from "../ui/layout.js";
-import { isAbsent, works } from "./model.js";
+import { isAbsent, isBackupOverdue, works } from "./model.js";
 
 /** @import {Census, Masters, Nodes, Source, Tally} from "./model.js" */
 
@@ -17,7 +18,7 @@ export function Totals({ masters, nodes, pods, workloads }) {
     return html`<${Stat} label=${label} href=${listUrl(kind)} ...${sum(readable, isFrozen)} ...${value && { value }} />`;
   };
   return html`<div class="stats">
-    ${!isAbsent(masters) && html`<${Quorum} ...${masters} />`}
+    ${!isAbsent(masters) && html`<${Quorum} ...${masters} /><${LastBackup} ...${masters} />`}
     ${tally("Nodes ready", "nodes", [nodes], nodes.data && `${count(nodes.data.ready)} of ${count(nodes.data.total)}`)}
     ${tally("Workloads", "deployments.apps", workloads)}
     ${tally("Pods", "pods", [pods])}
@@ -33,12 +34,24 @@ function Quorum({ data, error }) {
   const { members, failure_tolerance: tolerance, reported_by: reporter } = data;
   const working = members.filter(works).length;
   const tone = (/** @type {unknown} */ isFine) => (isFine && "ok") || (tolerance === null ? "bad" : "warn");
-  const margin = tolerance ? "without losing the quorum" : "a failure costs the quorum";
+  const margin = tolerance ? "and the quorum holds" : "the quorum needs all";
   return html`
     <${Stat} label="Masters working" value="${working} of ${members.length}" hint="as seen by ${reporter}"
       tone=${tone(working === members.length)} />
     <${Stat} label="May fail" value=${tolerance === null ? "–" : plural(tolerance, "master")} tone=${tone(tolerance)}
       hint=${tolerance === null ? "the quorum is lost" : margin} />`;
+}
+
+/** @param {Source<Masters>} props */
+function LastBackup({ data, error }) {
+  if (!data) return html`<${Stat} label="Last backup" value="–" hint=${error ? "unknown" : "asking…"} />`;
+  const times = data.members.flatMap(({ backup }) => backup?.local.time ?? []);
+  const value = times.length ? html`<${Age} time=${times.sort().at(-1)} /> ago` : "None yet";
+  const overdue = data.members.filter(isBackupOverdue).length;
+  const isScheduled = data.members.some(({ backup }) => backup?.interval_seconds);
+  const usual = isScheduled ? ["on schedule", times.length > 0 && "ok"] : ["the schedule is off", "warn"];
+  const [hint, tone] = overdue ? [`overdue on ${plural(overdue, "master")}`, "bad"] : usual;
+  return html`<${Stat} label="Last backup" value=${value} hint=${hint} tone=${tone} />`;
 }
 
 /**

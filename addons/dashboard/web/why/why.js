@@ -42,7 +42,7 @@ export function WhyPending({ object }) {
   const again = html`<${Button} small icon="refresh-cw" onClick=${reload}>Check again<//>`;
   const silence = node ? `Node ${node} has not started its containers yet.` : "No scheduler has reported on it yet.";
   return html`<${Card} title="Why it is pending" actions=${!node && !loading && error?.code !== 403 && again}>
-    <div class="stack">
+    <div class="stack" style=${{ fontSize: "var(--text-sm)" }}>
       ${causes.length ? html`<${Facts} rows=${causes} />` : html`<div>${silence}</div>`}
       ${loading && html`<div class="row muted"><span class="spinner" />Trying the Pod on each node…</div>`}
       ${error ? html`<${NoAnalysis} error=${error} onInsist=${() => setLarge(true)} />` : data && html`<${Analysis} ...${data} />`}
