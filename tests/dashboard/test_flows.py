@@ -161,6 +161,14 @@ class Flows(DashboardTest):
         self.create(pod("brief", script, nodeName="node-1", restartPolicy="Never"))
         self.until_totals({("brief", "web", "Allowed"): 1})
 
+    def test_agents_are_processes_of_hosts_that_connect_to_masters(self):
+        def callers():
+            flows = self.api.request("GET", f"{API}/flows")["items"]
+            sources = [flow["source"] for flow in flows if flow["destination"].get("master")]
+            return {one["node"] for one in sources if (one["kind"], one.get("process")) == ("Host", "trireme")}
+
+        self.until("both agents are seen", lambda: callers() == {"node-1", "node-2"})
+
     def test_watches_and_selectors_are_rejected(self):
         for query, message in [("watch=true", "405 .*only be listed"), ("labelSelector=a", "400 .*labelSelector")]:
             with self.assertRaisesRegex(AssertionError, message):

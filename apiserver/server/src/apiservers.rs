@@ -20,6 +20,7 @@ use crate::managers;
 use crate::request_info::Subresource;
 use crate::state::ServerState;
 use crate::storage::follow::{Follower, follow};
+use crate::storage::keys::API_SERVERS as PREFIX;
 use crate::storage::{Compare, Error, Event, Item, Outcome, Txn, keys};
 use crate::strategy::Generation;
 
@@ -31,8 +32,6 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Interval at which the endpoints are written even without a change of the keys.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
-/// Prefix of the replicas' keys.
-const PREFIX: &str = "/trireme/apiservers/";
 const NAME: &str = "kubernetes";
 const NAMESPACE: &str = "default";
 

@@ -14,6 +14,8 @@ const MAX_CONNECTIONS: usize = 100_000;
 const MAX_REPEATED_LOOKUPS: usize = 2000;
 /// Ticks between lookups of an idle connection. Below the window of rates, so that those have no gaps.
 const MAX_INTERVAL_TICKS: u32 = 8;
+/// Default of `nf_conntrack_udp_timeout`.
+const UDP_TIMEOUT_TICKS: u32 = 30;
 /// Ticks after which a handshake counts as unanswered.
 const HANDSHAKE_TICKS: u32 = 3;
 /// Start of Linux's default `ip_local_port_range`.
@@ -198,8 +200,8 @@ impl Connection {
         counter.add(0, added);
         self.bytes = now.or(self.bytes);
         self.interval_ticks = match (added, self.protocol) {
-            // Mostly one query with its response, whose entry stays for 30 s.
-            ([0, 0], Protocol::Udp) => MAX_INTERVAL_TICKS,
+            // Mostly one query with its response; thousands would take the lookups of active connections.
+            ([0, 0], Protocol::Udp) if self.is_new && self.lookups == 2 => UDP_TIMEOUT_TICKS,
             ([0, 0], _) => MAX_INTERVAL_TICKS.min(2 * self.interval_ticks),
             _ => 1,
         };

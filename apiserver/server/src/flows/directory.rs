@@ -24,6 +24,7 @@ pub(super) struct Directory {
     /// Pods and Nodes that report an address.
     claims: HashMap<IpAddr, Vec<Object>>,
     services: HashMap<(Frontend, Protocol, u16), flows_api::Service>,
+    masters: Vec<IpAddr>,
     /// Ranges of Pods and Services, sorted and disjoint.
     ranges: Vec<IpNet>,
 }
@@ -41,6 +42,7 @@ impl Directory {
 
     fn add(&mut self, object: &Object) {
         let addresses = match object {
+            Object::Master(address) => return self.masters.push(*address),
             Object::Service(service) => return self.add_service(service),
             Object::Pod(pod) => {
                 self.pods.entry(pod.name.clone()).or_default().push(pod.clone());
@@ -107,7 +109,12 @@ impl Directory {
             [] if !self.is_internal(address) => PeerKind::External,
             _ => PeerKind::Unknown,
         };
-        Peer { kind, address: Some(address), ..Peer::default() }
+        Peer {
+            kind,
+            address: Some(address),
+            master: self.masters.contains(&address),
+            ..Peer::default()
+        }
     }
 
     fn is_internal(&self, address: IpAddr) -> bool {

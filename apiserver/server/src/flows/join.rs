@@ -114,7 +114,7 @@ impl Join<'_> {
         let remote_source = departed
             .first()
             .and_then(|first| remote(previous, client(departed), first.original.source));
-        let remote_destination = remote(next, server(arrived), to.ip());
+        let remote_destination = remote(next, server(arrived, &key.outcome), to.ip());
         let (verdict, denial) = match &key.outcome {
             Outcome::Denied(denial) => (Verdict::Denied, Some(denial.clone())),
             Outcome::Unanswered if key.original.protocol != Protocol::Udp => {
@@ -167,9 +167,11 @@ fn client(departed: &[&Key]) -> Option<Owner> {
 }
 
 /// All arrivals have one listener, even if it was not found for some.
-fn server(arrived: &[&Key]) -> Option<Owner> {
-    let owners =
-        arrived.iter().filter(|one| !is_translated(one)).filter_map(|one| one.server.as_deref());
+fn server(arrived: &[&Key], outcome: &Outcome) -> Option<Owner> {
+    let owners = arrived
+        .iter()
+        .filter(|one| !is_translated(one) && one.outcome == *outcome)
+        .filter_map(|one| one.server.as_deref());
     let (known, unknown): (Vec<_>, Vec<_>) = owners.partition(|owner| owner.process.is_some());
     common(if known.is_empty() { &unknown } else { &known })
 }

@@ -14,6 +14,7 @@ pub(super) enum Object {
     Pod(Arc<Pod>),
     Service(Arc<Service>),
     Node(Arc<Node>),
+    Master(IpAddr),
 }
 
 #[derive(Clone, PartialEq)]

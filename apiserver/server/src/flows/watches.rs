@@ -16,7 +16,8 @@ use super::objects::{Object, Pod};
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Event, Item, Shared, keys};
 
-const RESOURCES: [&str; 3] = ["pods", "services", "nodes"];
+/// Number of watched prefixes.
+const RESOURCES: usize = 4;
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time for which a deleted Pod keeps its name: longer than agents report its flows.
 const DELETED_POD_RETENTION: Duration = Duration::from_secs(180);
@@ -25,7 +26,7 @@ const MAX_DELETED_PODS: usize = 10_000;
 #[derive(Default)]
 struct Content {
     /// By resource and key.
-    objects: [HashMap<Vec<u8>, Object>; RESOURCES.len()],
+    objects: [HashMap<Vec<u8>, Object>; RESOURCES],
     deleted_pods: VecDeque<(Instant, Object)>,
     /// Built by the first request after a change.
     directory: Option<Arc<Directory>>,
@@ -34,7 +35,7 @@ struct Content {
 /// Dropping it ends the watches.
 pub(super) struct Watches {
     content: Arc<Mutex<Content>>,
-    listed: watch::Sender<[bool; RESOURCES.len()]>,
+    listed: watch::Sender<[bool; RESOURCES]>,
     service_ranges: Vec<IpNet>,
     shutdown: Shutdown,
 }
@@ -42,9 +43,11 @@ pub(super) struct Watches {
 impl Watches {
     pub(super) fn start(storage: &Shared, service_ranges: Vec<IpNet>, shutdown: Shutdown) -> Self {
         let (content, listed) = (Arc::default(), watch::Sender::default());
-        for (resource, name) in RESOURCES.into_iter().enumerate() {
+        let of = |name| keys::prefix(&keys::folder("", name), None);
+        let prefixes: [Bytes; RESOURCES] =
+            [of("pods"), of("services"), of("nodes"), keys::API_SERVERS.into()];
+        for (resource, prefix) in prefixes.into_iter().enumerate() {
             let watch = Watch { resource, content: Arc::clone(&content), listed: listed.clone() };
-            let prefix: Bytes = keys::prefix(&keys::folder("", name), None);
             stdx::task::spawn(
                 "flows-watch",
                 follow(storage.clone(), prefix, watch, shutdown.clone()),
@@ -83,20 +86,25 @@ impl Drop for Watches {
 }
 
 struct Watch {
-    /// Index in [`RESOURCES`].
+    /// Index of its prefix.
     resource: usize,
     content: Arc<Mutex<Content>>,
-    listed: watch::Sender<[bool; RESOURCES.len()]>,
+    listed: watch::Sender<[bool; RESOURCES]>,
 }
 
-fn decode(stored: &[u8]) -> Option<Object> {
-    Object::of(&crate::document::decode_unmanaged(stored, 0).ok()?.0)
+fn decode(key: &[u8], stored: Option<&[u8]>) -> Option<Object> {
+    // Also after its key has expired: flows to a master outlast it.
+    if let Some(address) = key.strip_prefix(keys::API_SERVERS.as_bytes()) {
+        return str::from_utf8(address).ok()?.parse().ok().map(Object::Master);
+    }
+    Object::of(&crate::document::decode_unmanaged(stored?, 0).ok()?.0)
 }
 
 impl Follower for Watch {
     fn replace(&self, items: Vec<Item>) {
-        let objects =
-            items.into_iter().filter_map(|item| Some((item.key.to_vec(), decode(&item.value)?)));
+        let objects = items
+            .into_iter()
+            .filter_map(|item| Some((item.key.to_vec(), decode(&item.key, Some(&item.value))?)));
         let objects = stdx::task::in_place(|| objects.collect());
         let mut content = self.content.lock();
         (content.objects[self.resource], content.directory) = (objects, None);
@@ -104,7 +112,7 @@ impl Follower for Watch {
     }
 
     fn change(&self, event: Event) {
-        let new = event.value.as_deref().and_then(decode);
+        let new = decode(&event.key, event.value.as_deref());
         let mut content = self.content.lock();
         let old = match &new {
             Some(new) => content.objects[self.resource].insert(event.key.to_vec(), new.clone()),

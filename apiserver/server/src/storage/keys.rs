@@ -3,6 +3,8 @@
 use bytes::Bytes;
 
 pub(crate) const ROOT: &str = "/registry";
+/// Prefix of the keys under which API servers register their addresses.
+pub(crate) const API_SERVERS: &str = "/trireme/apiservers/";
 
 /// Key prefix of a resource. Core resources and a few legacy groups have no group segment, as tools for etcd expect.
 pub(crate) fn folder(group: &str, resource: &str) -> String {
