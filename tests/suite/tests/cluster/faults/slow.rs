@@ -1,5 +1,7 @@
 //! Every fault on each kind of cluster, and the guards of installed clusters.
 
+mod dashboard;
+
 use anyhow::{Context, Result, ensure};
 use drill::faults::installed::InstalledCluster;
 use drill::faults::record::API;
