@@ -34,6 +34,7 @@ export function Overview() {
     useCensus("daemonsets.apps", "DaemonSet", namespace),
     useCensus("jobs.batch", "Job", namespace),
   ];
+  const frozen = masters.data?.health === "no-quorum" ? { message: "the masters have no quorum" } : undefined;
   const scope = namespace ? `namespace ${namespace}` : "all namespaces";
   return html`
     <${PageHeader} title="Overview" subtitle="The cluster, and the workloads of ${scope}" badge=${verdict(masters)} />
@@ -42,7 +43,7 @@ export function Overview() {
     <div class="overview-cards">
       <div class="stack">
         <${MastersCard} masters=${masters} />
-        <${NodesCard} nodes=${nodes} />
+        <${NodesCard} nodes=${{ data: nodes.data, error: nodes.error ?? frozen }} />
         ${!masters.error && html`<${Backups} masters=${masters} />`}
       </div>
       <div class="stack">
