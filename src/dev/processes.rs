@@ -44,6 +44,8 @@ struct Process {
 /// All processes of a cluster.
 pub(crate) struct Processes {
     dir: Dir,
+    /// Read at the start: once a rebuild has replaced the file, the kernel reports it as deleted.
+    program: Option<std::path::PathBuf>,
     all: Mutex<BTreeMap<String, Process>>,
     /// Held while reading and writing the state, so that an older state never overwrites a newer one.
     saving: Mutex<()>,
@@ -52,7 +54,8 @@ pub(crate) struct Processes {
 impl Processes {
     /// Creates an empty table.
     pub(crate) fn new(dir: &Dir) -> Arc<Self> {
-        Arc::new(Self { dir: dir.clone(), all: Mutex::default(), saving: Mutex::new(()) })
+        let program = std::env::current_exe().ok();
+        Arc::new(Self { dir: dir.clone(), program, all: Mutex::default(), saving: Mutex::new(()) })
     }
 
     /// Adds a process with its arguments and starts it.
@@ -83,7 +86,7 @@ impl Processes {
         std::fs::create_dir_all(self.dir.file("logs"))?;
         let log = OpenOptions::new().create(true).append(true).open(&log);
         let log = log.with_context(|| format!("opening the log of {name}"))?;
-        let program = std::env::current_exe().context("finding the path of this program")?;
+        let program = self.program.as_ref().context("finding the path of this program")?;
         let mut command = Command::new(program);
         command.args(&process.args).arg(format!("--die-with={}", std::process::id()));
         let (open_files, _) = runtime::open_files::of_containers()?;
