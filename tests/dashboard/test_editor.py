@@ -115,6 +115,8 @@ class Create(EditorTest):
 
     @slow
     def test_every_template_is_valid(self):
+        self.open(f"/create?kind=secrets&namespace={self.namespace}")
+        self.assertIn("kind: Secret", self.editor.input_value())
         self.button("Template").click()
         expect(self.page.get_by_role("menuitem").first).to_be_visible()
         for name in self.page.get_by_role("menuitem").all_inner_texts():
@@ -237,6 +239,36 @@ class Edit(EditorTest):
         self.assertNotIn("aHVudGVy", self.page.content())
         self.page.get_by_label("Show values").check()
         expect(self.page.get_by_role("region", name="YAML")).to_contain_text("kept: aHVudGVyMg==")
+
+    @slow
+    def test_the_text_survives_a_new_sign_in(self):
+        config = self.edit(self.create(config_map("c", a="old")), "a: old", "a: mine")
+        self.gateway.process.kill()
+        self.gateway.process.wait()
+        self.review()
+        expect(self.page.locator(".editor-problems")).to_contain_text("does not respond")
+        restarted = self.start_gateway(port=self.gateway.origin.rpartition(":")[2])
+        self.page.get_by_label("Token").fill(restarted.token)
+        self.button("Sign in").click()
+        self.review()
+        self.confirm("Save")
+        self.assertEqual(self.get(config)["data"], {"a": "mine"})
+
+    @slow
+    def test_a_long_object_is_edited_at_its_end(self):
+        text = "".join(f"line {number} of a long file\n" for number in range(10000))
+        config = self.create(config_map("c", text=text))
+        self.open(f"{self.url(config, 'yaml')}&edit=true")
+        expect(self.editor).to_be_editable()
+        self.editor.press("Control+End")
+        self.page.keyboard.insert_text("immutable: true")
+        self.editor.press("Shift+Home")
+        expect(self.page.locator(".editor-line", has_text="immutable")).to_be_in_viewport()
+        self.screenshot("edit-long")
+        self.editor.press("Control+s")
+        expect(self.dialog.locator("ins, del")).to_have_text(["immutable: true"])
+        self.confirm("Save")
+        self.assertEqual((self.get(config)["immutable"], self.get(config)["data"]), (True, config["data"]))
 
     @slow
     def test_untouched_values_stay_exact(self):

@@ -16,7 +16,8 @@ class Logs(DashboardTest):
         self.summary = self.page.locator(".logs-summary")
 
     def signal(self):
-        self.kubectl("exec", "app", "--", "touch", "/go")
+        # A container that exits on the signal may take `touch` with it, so the exit code says nothing.
+        self.cluster.run("kubectl", "exec", f"--namespace={self.namespace}", "app", "--", "touch", "/go")
 
     def download(self, choice):
         self.button("Download").click()
@@ -55,7 +56,8 @@ class Logs(DashboardTest):
 
     @slow
     def test_the_pods_of_a_workload_are_merged_as_they_come(self):
-        web = workload("web", "echo hello; trap 'echo bye; exit' TERM; sleep 3600 & wait", kind="StatefulSet")
+        script = "trap 'echo bye; exit' TERM; echo hello; sleep 3600 & wait"
+        web = workload("web", script, kind="StatefulSet", terminationGracePeriodSeconds=30)
         self.show(web)
         expect(self.lines).to_have_text(["web-0 hello"])
         self.patch(web, {"spec": {"replicas": 2}})

@@ -79,6 +79,16 @@ class Terminal(DashboardTest):
         self.until("the command has ended", lambda: "sleep 4711" not in self.inside("ps"))
 
     @slow
+    def test_a_flood_can_be_interrupted(self):
+        self.show()
+        self.connect()
+        self.enter("yes $(seq 40) | head -c 500000000")
+        expect(self.screen).to_contain_text("38 39 40")
+        self.page.keyboard.press("Control+c")
+        self.until("the flood has ended", lambda: "yes" not in self.inside("ps"))
+        expect(self.screen).to_contain_text(re.compile(r"#\s*$"))
+
+    @slow
     def test_a_lost_connection_is_shown(self):
         self.show()
         self.connect()

@@ -34,7 +34,8 @@ export function Confirmation({ verb, done, run, danger, disabled, wide, onClose,
   const { namespace } = target.object.metadata;
   const footer = html`<${Button} autofocus disabled=${busy} onClick=${onClose}>Cancel<//>
     <${Button} type="submit" variant=${danger ? "danger" : "primary"} busy=${busy} disabled=${disabled}>${verb}<//>`;
-  return html`<${Dialog} title="${verb} ${nameOf(target)}" wide=${wide} footer=${footer} onClose=${onClose} onSubmit=${submit}>
+  return html`<${Dialog} title="${verb} ${nameOf(target)}" wide=${wide} footer=${footer} onClose=${onClose}
+    onSubmit=${submit}>
     ${namespace && html`<p class="muted">In namespace ${namespace}</p>`}
     ${error && html`<${Notice} tone="bad">${error}<//>`}
     ${children}

@@ -97,7 +97,8 @@ function lookUp(path, options) {
 
 /** @param {KubeObject} volume */
 function reclaiming({ metadata, spec: { persistentVolumeReclaimPolicy: policy } }) {
-  return `The data of volume ${metadata.name} is ${policy === "Retain" ? "kept" : "deleted"}: its reclaim policy is ${policy}.`;
+  const fate = policy === "Retain" ? "kept" : "deleted";
+  return `The data of volume ${metadata.name} is ${fate}: its reclaim policy is ${policy}.`;
 }
 
 /**

@@ -23,10 +23,20 @@ export function Delete(props) {
       onInput=${(/** @type {import("../ui/controls.js").Input} */ event) => setTyped(event.currentTarget.value)} />
   <//>`;
   return html`<${Confirmation} ...${props} danger verb="Delete" done="is being deleted"
-    disabled=${!(data || error) || (grave && typed.trim() !== name)} run=${() => k8s(pathOf(props), { method: "DELETE", body })}>
+    disabled=${!(data || error) || (grave && typed.trim() !== name)}
+    run=${() => k8s(pathOf(props), { method: "DELETE", body })}>
     <p>${data ? [...data.notes, "This cannot be undone."].join(" ") : (error?.message ?? "Looking for dependents…")}</p>
-    ${dependents && html`<${Notice} tone=${orphan ? "info" : "warn"} title=${orphan ? "Kept" : "Deleted with it"}>${dependents}<//>`}
-    ${owns && !deletionTimestamp && html`<${Checkbox} label="Keep its dependents (--cascade=orphan)" checked=${orphan} onChange=${setOrphan} />`}
+    ${
+      dependents &&
+      html`<${Notice} tone=${orphan ? "info" : "warn"}
+      title=${orphan ? "Kept" : "Deleted with it"}>${dependents}<//>`
+    }
+    ${
+      owns &&
+      !deletionTimestamp &&
+      html`<${Checkbox} label="Keep its dependents (--cascade=orphan)"
+      checked=${orphan} onChange=${setOrphan} />`
+    }
     ${grave && field}
   <//>`;
 }

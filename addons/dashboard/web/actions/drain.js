@@ -69,11 +69,16 @@ export function Drain({ onClose, ...node }) {
   const ready = entries && !entries.some((entry) => isBlocked(entry, consents));
   const dismissal = active ? "Stop" : phase.name === "planned" ? "Cancel" : "Close";
   const footer = html`<${Button} autofocus onClick=${active ? stop : onClose}>${dismissal}<//>
-    ${phase.name !== "done" && html`<${Button} variant="danger" busy=${active} disabled=${!ready} onClick=${start}>Drain<//>`}`;
+    ${
+      phase.name !== "done" &&
+      html`<${Button} variant="danger" busy=${active} disabled=${!ready}
+      onClick=${start}>Drain<//>`
+    }`;
   /** @param {[Consent, string]} row */
   const checkbox = ([flag, label]) => html`<${Checkbox} label="${label} (--${flag})" checked=${consents.includes(flag)}
     disabled=${active || phase.name === "done"}
-    onChange=${(/** @type {boolean} */ on) => setConsents(on ? [...consents, flag] : consents.filter((one) => one !== flag))} />`;
+    onChange=${(/** @type {boolean} */ on) =>
+      setConsents(on ? [...consents, flag] : consents.filter((one) => one !== flag))} />`;
   const [tone, text] = NOTICES[phase.name];
   return html`<${Dialog} wide title="Drain ${nameOf(node)}" footer=${footer} onClose=${onClose}>
     <${Notice} tone=${tone}>${phase.message ?? text}<//>
@@ -109,6 +114,7 @@ function Pods({ entries, consents }) {
   const urgency = ({ state, needs }) =>
     state === "Failed" || state === "Waiting" ? CONSENTS.length + 1 : needs.length;
   const rows = entries.toSorted((a, b) => urgency(b) - urgency(a));
-  return html`<${Meter} label="Progress" tone="ok" value=${evicted} max=${total} text="${evicted} of ${plural(total, "Pod")} evicted" />
-    <div><${Card} flush><${Table} label="Pods" columns=${columns} rows=${rows} empty="No Pods on this node" /><//></div>`;
+  return html`<${Meter} label="Progress" tone="ok" value=${evicted} max=${total}
+      text="${evicted} of ${plural(total, "Pod")} evicted" />
+    <${Card} flush><${Table} label="Pods" columns=${columns} rows=${rows} empty="No Pods on this node" /><//>`;
 }

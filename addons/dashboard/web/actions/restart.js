@@ -10,7 +10,8 @@ export function Restart(props) {
     const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
     return patchSpec(props, { template: { metadata: { annotations } } });
   };
-  return html`<${Confirmation} ...${props} verb="Restart" done="restarted" danger run=${run} disabled=${props.object.spec.paused}>
+  return html`<${Confirmation} ...${props} verb="Restart" done="restarted" danger run=${run}
+    disabled=${props.object.spec.paused}>
     <${Strategy} object=${props.object} />
   <//>`;
 }

@@ -6,7 +6,7 @@ import { Diff } from "../editor/diff.js";
 import { toYaml } from "../editor/document.js";
 import { exact, retryOnConflict } from "../editor/exact.js";
 import { equal } from "../editor/merge.js";
-import { Field, Select } from "../ui/controls.js";
+import { Select } from "../ui/controls.js";
 import { Empty, Failed, Loading } from "../ui/states.js";
 import { Confirmation, useLoaded } from "./confirmation.js";
 import { Strategy } from "./strategy.js";
@@ -36,14 +36,14 @@ export function RollBack(props) {
     if (!data) return error ? html`<${Failed} error=${error} />` : html`<${Loading} />`;
     if (!revision) return html`<${Empty} icon="history" title="No earlier revision" />`;
     const { current, revisions } = data;
-    return html`<${Field} label="Revision">
-        <${Select} label="Revision" options=${revisions} value=${revision.id} onChange=${setChosen} />
-      <//>
+    return html`<${Select} label="Revision" options=${revisions} value=${revision.id} onChange=${setChosen} />
       <${Strategy} object=${current} />
       <${Diff} before=${textOf(stateOf(current))} after=${textOf(revision)} />`;
   };
-  return html`<${Confirmation} ...${props} wide danger verb="Roll back" done="rolled back to revision ${revision?.number}"
-    disabled=${!revision || data?.current.spec.paused} run=${() => data && revision && rollBack(props, data.current, revision)}>
+  return html`<${Confirmation} ...${props} wide danger verb="Roll back"
+    done="rolled back to revision ${revision?.number}"
+    disabled=${!revision || data?.current.spec.paused}
+    run=${() => data && revision && rollBack(props, data.current, revision)}>
     ${content()}
   <//>`;
 }

@@ -34,7 +34,7 @@ export function Scale(props) {
     <//>
     ${fewer && replicas === 0 && html`<${Notice} tone="warn">This stops all of its Pods.<//>`}
     ${deletesClaims && html`<${Notice} tone="warn">The PersistentVolumeClaims of the removed Pods are deleted.<//>`}
-    ${manager && html`<${Notice} tone="warn">${manager.kind} ${manager.name} manages this number and may change it back.<//>`}
+    ${manager && html`<${Notice} tone="warn">${manager.kind} ${manager.name} manages this and may undo it.<//>`}
   <//>`;
 }
 

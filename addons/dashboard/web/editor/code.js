@@ -62,7 +62,8 @@ export function Editor({ text, onChange, onSubmit, problems, placeholder }) {
   const rows = lines.slice(first, first + PAINTED_LINES).map((_, offset) => {
     const line = first + offset + 1;
     const faulty = problems?.some((problem) => problem.line === line);
-    return html`<div key=${line} class="editor-line ${faulty ? "faulty" : ""}" data-line=${line}>${paint(line - 1)}</div>`;
+    return html`<div key=${line} class="editor-line ${faulty ? "faulty" : ""}"
+      data-line=${line}>${paint(line - 1)}</div>`;
   });
   return html`<${Problems} problems=${problems} goTo=${goTo} />
     <div class="editor-lines editor-code">

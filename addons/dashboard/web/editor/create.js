@@ -11,7 +11,7 @@ import { Dialog } from "../ui/dialog.js";
 import { Badge } from "../ui/indicators.js";
 import { PageHeader } from "../ui/layout.js";
 import { Menu } from "../ui/menu.js";
-import { Notice } from "../ui/states.js";
+import { Loading, Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
 import { Editor } from "./code.js";
 import { createAll, dryRun, titleOf } from "./creation.js";
@@ -28,7 +28,12 @@ import { editable } from "./update.js";
 
 export function Create() {
   const [kindId] = useQuery("kind");
-  const kind = useKinds().find(({ id }) => id === kindId);
+  const kinds = useKinds();
+  return kinds.length ? html`<${Form} kind=${kinds.find(({ id }) => id === kindId)} />` : html`<${Loading} />`;
+}
+
+/** @param {{kind?: import("../core/kinds.js").Kind}} props The kind whose template is the first text. */
+function Form({ kind }) {
   const session = useSession();
   const namespace = useNamespace() || session.namespace || "default";
   const [draft, setDraft] = useDraft(/** @type {{text?: string, unsaved?: boolean}} */ ({}));
@@ -82,9 +87,13 @@ export function Create() {
     <div class="fill editor-view" onDragOver=${drag} onDrop=${drag}>
       <${Created} ...${created} />
       <${Editor} text=${text} problems=${problems} onChange=${busy ? undefined : type} onSubmit=${review}
-        placeholder="Paste YAML or JSON, or drop files here. Separate objects with ---." />
+        placeholder=${"Paste YAML or JSON, or drop files.\nSeparate objects with ---."} />
     </div>
-    ${items && html`<${Preview} items=${items} busy=${busy} onCreate=${create} onClose=${() => busy || setProgress({})} />`}`;
+    ${
+      items &&
+      html`<${Preview} items=${items} busy=${busy} onCreate=${create}
+      onClose=${() => busy || setProgress({})} />`
+    }`;
 }
 
 /** @param {string[]} texts */

@@ -89,18 +89,18 @@ export function problemsOf(error, node) {
 
 /** @param {string} text */
 function parseNodes(text) {
-  /** @type {Node[][]} */
-  const open = [[]];
+  /** @type {Omit<Node, "value">[]} */
+  const open = [{ line: 1, children: [] }];
   /** @type {import("../vendor/js-yaml/js-yaml.js").LoadOptions["listener"]} */
   const listener = (event, { result: value, line }) => {
     if (event === "open") {
-      open.push([]);
+      open.push({ line: line + 1, children: [] });
       return;
     }
-    const children = open.pop() ?? [];
+    const [{ children, line: start }] = open.splice(-1);
     // The parser first tries a node as the key of a mapping, and then reports it a second time.
     const repeated = children.length === 1 && children[0].value === value;
-    open.at(-1)?.push(repeated ? children[0] : { value, children, line: children[0]?.line ?? line + 1 });
+    open.at(-1)?.children.push(repeated ? children[0] : { value, children, line: children[0]?.line ?? start });
   };
   try {
     loadAll(text, null, { schema, listener });
@@ -108,7 +108,7 @@ function parseNodes(text) {
     if (!(error instanceof YAMLException)) throw error;
     throw new TextError(error.reason, error.mark && Math.min(error.mark.line + 1, text.split("\n").length));
   }
-  return open[0];
+  return open[0].children;
 }
 
 /**

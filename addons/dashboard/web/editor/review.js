@@ -33,7 +33,7 @@ export function Review(props) {
     onSubmit=${() => write(edit, outcome)}>
     <p class="muted">The result of a dry run on the server, with its defaults and admission.</p>
     ${replaced && html`<${Notice} tone="warn">The ${base.kind} was deleted and created again while you edited it.<//>`}
-    ${!equal(base, before) && html`<${Notice}>The ${base.kind} has changed meanwhile. This compares with its latest state.<//>`}
+    ${!equal(base, before) && html`<${Notice}>It has changed meanwhile; this compares with its latest state.<//>`}
     <${Warnings} warnings=${outcome.warnings} />
     <${Diff} before=${shown[0]} after=${shown[1]} />
   <//>`;

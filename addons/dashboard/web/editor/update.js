@@ -13,8 +13,8 @@ import { unmask } from "./unmask.js";
  * @typedef {Conflict & {keep: "mine" | "theirs"}} Decision Holds only while the cluster's value is `theirs`.
  * @typedef {{kind: Kind, base: KubeObject, mine: KubeObject, node: import("./document.js").Node,
  *   decisions: Decision[]}} Edit
- * @typedef {{latest: KubeObject, conflicts: Conflict[], warnings: string[], result?: KubeObject}} Outcome
- *   With conflicts there was no write and is no result.
+ * @typedef {{latest: KubeObject, conflicts: Conflict[], warnings: string[], merged?: KubeObject,
+ *   result?: KubeObject}} Outcome With conflicts there was no write and is no result.
  */
 
 export const WRITE_OPTIONS = { fieldManager: "trireme-dashboard", fieldValidation: "Strict" };
@@ -55,13 +55,14 @@ export function parseEdit(kind, base, text) {
 }
 
 /**
- * Writes an edit: as a dry run, or for real onto the object of an earlier dry run.
+ * Writes an edit: as a dry run, or for real with just the changes that an earlier dry run has shown.
  * @param {Edit} edit
  * @param {Outcome} [reviewed]
  * @returns {Promise<Outcome>}
  */
 export function update({ kind, base, mine, decisions }, reviewed) {
   const path = apiPath(kind, base.metadata.namespace, base.metadata.name);
+  const change = { base: editable(kind, reviewed?.latest ?? base), mine: reviewed?.merged ?? mine };
   return retryOnConflict(async () => {
     const latest = await exact(path);
     const { uid, resourceVersion } = latest.metadata;
@@ -70,7 +71,7 @@ export function update({ kind, base, mine, decisions }, reviewed) {
     }
     /** @type {Outcome} */
     const outcome = { latest, conflicts: [], warnings: [] };
-    const merged = merge({ base: editable(kind, base), mine, theirs: editable(kind, latest) }, (conflict) => {
+    const merged = merge({ ...change, theirs: editable(kind, latest) }, (conflict) => {
       const decision = decisions.find(
         ({ field, theirs }) => field === conflict.field && equal(theirs, conflict.theirs),
       );
@@ -85,6 +86,6 @@ export function update({ kind, base, mine, decisions }, reviewed) {
       query: { ...WRITE_OPTIONS, dryRun: reviewed ? null : "All" },
       onWarning: (warning) => outcome.warnings.push(warning),
     });
-    return outcome;
+    return { ...outcome, merged };
   });
 }

@@ -17,6 +17,7 @@ import { editable, parseEdit, update } from "./update.js";
 
 /** @import {KubeObject} from "../core/api.js" */
 /** @import {Kind} from "../core/kinds.js" */
+/** @import {Problem} from "./document.js" */
 /** @import {Edit, Outcome} from "./update.js" */
 /** @typedef {{base: KubeObject, revealed: boolean, original: string, text: string}} Draft */
 
@@ -65,7 +66,8 @@ function Reading({ kind, object, onEdit }) {
       ${isSecret(object) && html`<${Checkbox} label="Show values" checked=${revealed} onChange=${setRevealed} />`}
       <span class="spacer" />
       <${CopyButton} text=${text} label="Copy YAML" />
-      <${Button} small variant="ghost" icon="download" label="Download" onClick=${() => download(`${name}.yaml`, text)} />
+      <${Button} small variant="ghost" icon="download" label="Download"
+        onClick=${() => download(`${name}.yaml`, text)} />
       ${
         kind.verbs.includes("update") &&
         html`<${Button} icon="pencil" busy=${busy} disabled=${!allowed} onClick=${edit}
@@ -94,7 +96,7 @@ function useUnrounded(kind, object) {
 function Editing({ kind, draft, setDraft }) {
   const { base, text, revealed } = draft;
   const [{ review, problems, busy }, setState] = useState(
-    /** @type {{review?: {edit: Edit, outcome: Outcome}, problems?: import("./document.js").Problem[], busy?: boolean}} */ ({}),
+    /** @type {{review?: {edit: Edit, outcome: Outcome}, problems?: Problem[], busy?: boolean}} */ ({}),
   );
   const changed = text !== draft.original;
   useLeaveGuard(changed);
@@ -129,8 +131,10 @@ function Editing({ kind, draft, setDraft }) {
   return html`<div class="fill editor-view">
     <div class="row">
       <span class="muted">${hint}</span><span class="spacer" />
-      <${Button} disabled=${busy} onClick=${cancel}>Cancel<//>
-      <${Button} variant="primary" busy=${busy} disabled=${!changed} onClick=${() => write()}>Review changes<//>
+      <div class="row">
+        <${Button} disabled=${busy} onClick=${cancel}>Cancel<//>
+        <${Button} variant="primary" busy=${busy} disabled=${!changed} onClick=${() => write()}>Review changes<//>
+      </div>
     </div>
     <${Editor} text=${text} problems=${problems} onSubmit=${() => write()}
       onChange=${busy ? undefined : (/** @type {string} */ next) => setDraft({ ...draft, text: next })} />

@@ -97,17 +97,24 @@ function exec({ namespace, pod, container, terminal, signal, onOutput }, command
   });
 }
 
-/** @param {Session["terminal"]} terminal */
+/**
+ * Returns a function that writes output. It skips the oldest, so that the prompt after a flood is shown.
+ * @param {Session["terminal"]} terminal
+ */
 function writer(terminal) {
-  let backlog = 0;
-  let skipping = false;
+  /** @type {(Uint8Array | string)[]} */
+  let queue = [];
+  let queuedBytes = 0;
+  let busy = false;
+  const flush = () => {
+    const chunks = queue;
+    [queue, queuedBytes, busy] = [[], 0, chunks.length > 0];
+    for (const chunk of chunks) terminal.write(chunk, chunk === chunks.at(-1) ? flush : undefined);
+  };
   return (/** @type {Uint8Array} */ bytes) => {
-    if (backlog > MAX_BACKLOG_BYTES && !skipping) terminal.write(SKIPPED);
-    skipping = backlog > MAX_BACKLOG_BYTES;
-    if (skipping) return;
-    backlog += bytes.length;
-    terminal.write(bytes, () => {
-      backlog -= bytes.length;
-    });
+    if (queuedBytes > MAX_BACKLOG_BYTES) [queue, queuedBytes] = [[SKIPPED], 0];
+    queue.push(bytes);
+    queuedBytes += bytes.length;
+    if (!busy) flush();
   };
 }

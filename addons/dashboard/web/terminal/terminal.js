@@ -57,7 +57,8 @@ export function TerminalTab({ object }) {
         <${Select} label="Container" options=${options} value=${container} onChange=${setContainer} />
         <input aria-label="Command" placeholder="Command (default: a shell)" size="28" maxlength="1000" value=${command}
           autocomplete="off" spellcheck=${false}
-          onInput=${(/** @type {import("../ui/controls.js").Input} */ event) => setCommand(event.currentTarget.value)} />
+          onInput=${(/** @type {import("../ui/controls.js").Input} */ event) =>
+            setCommand(event.currentTarget.value)} />
       </fieldset>
       <${Button} type="submit" icon=${active ? "x" : "terminal"} variant=${active ? undefined : "primary"}
         disabled=${!active && !(allowed && running)}>${active ? "Disconnect" : ending ? "Reconnect" : "Connect"}<//>
