@@ -22,6 +22,7 @@ from members import until
 from playwright.sync_api import Error, expect, sync_playwright
 
 WIDE, NARROW = {"width": 1360, "height": 860}, {"width": 420, "height": 800}
+END_WITH_PARENT = ["setpriv", "--pdeathsig", "TERM"]
 VIOLATION = "CSP violation:"
 REPORT_VIOLATIONS = f"""addEventListener("securitypolicyviolation", (event) => console.error(
     "{VIOLATION}", event.violatedDirective, event.blockedURI, event.sourceFile, event.lineNumber))"""
@@ -49,6 +50,9 @@ class RunningCluster(Cluster):
 
     def check(self):
         """There is no process to check."""
+
+    def __exit__(self, *_):
+        """It keeps running."""
 
 
 def start(stack, options, directory):
@@ -147,7 +151,7 @@ class DashboardTest(unittest.TestCase):
 
     def start_gateway(self, user=None, port=0, flags=()):
         """Starts `trireme dashboard` until the test ends; returns its `url`, `origin`, `token`, `process` and `log`."""
-        command = [self.cluster.binary, "dashboard", "--no-open", f"--port={port}", *flags]
+        command = [*END_WITH_PARENT, self.cluster.binary, "dashboard", "--no-open", f"--port={port}", *flags]
         command += [f"--web-dir={self.options.web_dir}"] if self.options.web_dir else []
         environment = self.cluster.environment | ({"KUBECONFIG": user.kubeconfig} if user else {})
         log = self.directory / f"gateway-{secrets.token_hex(4)}.log"
@@ -256,6 +260,7 @@ def is_ready(found):
     if found["kind"] == "DaemonSet":
         wanted, counts = status.get("desiredNumberScheduled"), ["numberReady", "updatedNumberScheduled"]
     else:
-        wanted, counts = found["spec"]["replicas"], ["replicas", "readyReplicas", "updatedReplicas"]
+        wanted, counts = found["spec"]["replicas"], ["replicas", "readyReplicas"]
+        counts += ["updatedReplicas"] if found["kind"] in ("Deployment", "StatefulSet") else []
     observed = status.get("observedGeneration") == found["metadata"]["generation"]
     return observed and all(status.get(count, 0) == wanted for count in counts)

@@ -71,6 +71,14 @@ def run_test(test, options):
     return result.wasSuccessful()
 
 
+def interrupt(cluster, directory):
+    """Exits without unwinding: Playwright hangs after an exception in its event loop. The browser ends with us."""
+    cluster.__exit__()
+    shutil.rmtree(directory, ignore_errors=True)
+    os.write(sys.stderr.fileno(), b"interrupted\n")
+    os._exit(1)
+
+
 def main():
     options = parse_options()
     python = PLAYWRIGHT / "bin/python"
@@ -84,11 +92,11 @@ def main():
     tests = select(options)
     if not tests:
         sys.exit("error: no test matches")
-    # The runner's timeout must stop the cluster too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="dashboard-", ignore_cleanup_errors=True))
         cluster = harness.start(stack, options, directory)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, lambda *_: interrupt(cluster, directory))
         passed = [run_test(test, options) for test in tests]
         if not all(passed) and not options.cluster:
             shutil.copytree(Path(cluster.directory, "logs"), options.failures / "cluster", dirs_exist_ok=True)
