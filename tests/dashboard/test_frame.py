@@ -3,7 +3,7 @@
 import re
 import signal
 
-from harness import NARROW, DashboardTest, slow
+from harness import NARROW, DashboardTest, disruptive, slow
 from manifests import manifest
 from playwright.sync_api import expect
 
@@ -122,3 +122,32 @@ class Frame(DashboardTest):
         page.get_by_label("Token").fill(restarted.url)
         page.keyboard.press("Enter")
         expect(page.get_by_role("link", name="notes")).to_be_visible()
+
+    @slow
+    def test_signing_out_ends_the_session_in_every_tab(self):
+        page = self.open_list("notes")
+        second = page.context.new_page()
+        second.goto(page.url)
+        second.locator(".topbar [aria-haspopup=menu]").click()
+        second.get_by_role("menuitem", name="Sign out").click()
+        for tab in (second, page):
+            expect(tab.get_by_label("Token")).to_be_visible()
+        self.assertIsNone(second.evaluate("localStorage.getItem('trireme.session')"))
+
+    @slow
+    @disruptive
+    def test_a_list_is_marked_stale_while_all_masters_are_down(self):
+        page, masters = self.open_list("before"), self.cluster.masters
+        try:
+            for name in masters:
+                self.cluster.host("kill", name)
+            expect(page.locator(".notice")).to_contain_text("last known state")
+            expect(page.locator(".list.stale")).to_contain_text("before")
+            self.screenshot("stale")
+        finally:
+            for name in masters:
+                self.cluster.host("start", name)
+            self.until("the masters serve again", lambda: all(map(self.cluster.serves, masters)))
+        expect(page.locator(".notice, .stale")).to_have_count(0)
+        self.create(manifest("v1", "ConfigMap", "after"))
+        expect(page.get_by_role("link", name="after")).to_be_visible()

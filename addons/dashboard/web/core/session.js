@@ -20,6 +20,7 @@ export const session = createStore(
   /** @type {Session} */ ({ user: "", groups: [], namespace: "", cluster: "", version: "" }),
 );
 let mode = "";
+let entered = false;
 
 export function useSession() {
   return useStore(session);
@@ -91,12 +92,23 @@ async function resume(token) {
  */
 function enter(next) {
   const { user, cluster } = session.get();
-  if (user && (user !== next.user || cluster !== next.cluster)) {
+  if (entered && (!user || user !== next.user || cluster !== next.cluster)) {
     location.reload();
     return;
   }
   session.set(next);
   login.set({ phase: "in" });
+  entered = true;
+  identify();
+}
+
+/** Asks again for a user's name that the gateway could not learn while no master responded. */
+async function identify() {
+  const own = secret.get();
+  for (let delayMs = RETRY_MS; !session.get().user && secret.get() === own; delayMs *= 2) {
+    await new Promise((resolve) => setTimeout(resolve, delayMs));
+    await request("/gateway/session").then(session.set, () => undefined);
+  }
 }
 
 /** @param {string} token */
