@@ -169,7 +169,28 @@ spec:
       containers:
         - name: analytics
           image: trireme.local/demo:1
-          command: [sh, /program/run, "hold=orders-db:5432"]
+          command: [sh, /program/run, serve=24, call=checkout, "hold=orders-db:5432"]
+          volumeMounts: [{name: program, mountPath: /program}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: analytics, namespace: shop}
+spec: {selector: {app: analytics}, ports: [{port: 80, targetPort: 8080}]}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: back-office, namespace: shop}
+spec:
+  replicas: 1
+  selector: {matchLabels: {app: back-office}}
+  template:
+    metadata: {labels: {app: back-office}}
+    spec:
+      volumes: [{name: program, configMap: {name: program}}]
+      containers:
+        - name: back-office
+          image: trireme.local/demo:1
+          command: [sh, /program/run, call=analytics]
           volumeMounts: [{name: program, mountPath: /program}]
 ---
 apiVersion: apps/v1

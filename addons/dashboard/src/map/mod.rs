@@ -20,7 +20,8 @@ use futures::future::{join_all, try_join_all};
 use graph::Graph;
 use serde::{Deserialize, Serialize};
 use source::{POLL_INTERVAL, Source};
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::collections::{BTreeSet, HashSet};
+use std::{sync::Arc, time::Duration};
 
 /// Limit of the namespaces that one map merges; each costs a request to its nodes.
 const MAX_NAMESPACES: usize = 20;
@@ -131,16 +132,19 @@ impl Scope {
             Err(error) if error.is_forbidden() && namespace.is_none() => error,
             opened => return Ok(Self { sources: vec![opened?], ..scope }),
         };
-        for name in parameters.candidates.iter().take(MAX_CANDIDATES) {
-            let is_full = scope.sources.len() == MAX_NAMESPACES;
-            if is_full || !is_namespace(name) || scope.limited_to.contains(name) {
-                continue;
+        let candidates = parameters.candidates.iter().take(MAX_CANDIDATES);
+        let mut untried: BTreeSet<_> = candidates.filter(|name| is_namespace(name)).collect();
+        while !untried.is_empty() && scope.sources.len() < MAX_NAMESPACES {
+            let names: Vec<_> =
+                (scope.sources.len()..MAX_NAMESPACES).filter_map(|_| untried.pop_first()).collect();
+            let results = join_all(names.iter().map(|name| sources.open(client, Some(name)))).await;
+            for (name, result) in names.into_iter().zip(results) {
+                match result {
+                    Err(error) if error.is_forbidden() => continue,
+                    opened => scope.sources.push(opened?),
+                }
+                scope.limited_to.push(name.clone());
             }
-            match sources.open(client, Some(name)).await {
-                Err(error) if error.is_forbidden() => continue,
-                opened => scope.sources.push(opened?),
-            }
-            scope.limited_to.push(name.clone());
         }
         if scope.sources.is_empty() { Err(refusal) } else { Ok(scope) }
     }

@@ -42,7 +42,7 @@ export function arrange(known, { vertices, links }) {
       if (!placed.has(peer)) placed.set(peer, besidePeers(peer, links, placed));
     }
   }
-  const columns = Math.max(4, Math.ceil(Math.sqrt(linked.size)));
+  const columns = Math.max(4, Math.ceil(Math.sqrt(1.5 * linked.size)));
   for (const id of linked) {
     if (!placed.has(id)) placeGroup(foldColumns(layOutGroup(id, links)), columns, placed);
   }
@@ -110,8 +110,10 @@ function layOutGroup(first, links) {
     }
   }
   const all = links.filter((link) => members.has(link.source) && link.source !== link.destination);
+  // Links that cross, as between two sets of replicas, need more space to be told apart.
+  const ranksep = (COLUMN - BOX.width) * (all.length > 1.25 * members.size ? 1.75 : 1);
   const graph = new graphlib.Graph();
-  graph.setGraph({ rankdir: "LR", ranksep: COLUMN - BOX.width, nodesep: ROW - BOX.height, edgesep: 32 });
+  graph.setGraph({ rankdir: "LR", ranksep, nodesep: ROW - BOX.height, edgesep: 32 });
   for (const id of members) graph.setNode(id, { ...BOX });
   for (const link of all.length > MAX_DAGRE_LINKS ? tree : all) graph.setEdge(link.source, link.destination, {});
   layout(graph);

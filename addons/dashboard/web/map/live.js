@@ -1,6 +1,6 @@
 // The subscription to the topic `map` (src/map/mod.rs).
 
-import { useNamespaces } from "../core/namespaces.js";
+import { listedNamespaces, useNamespaces } from "../core/namespaces.js";
 import { createStore, useStore } from "../core/store.js";
 import { subscribe } from "../core/stream.js";
 import { useEffect, useState } from "../core/view.js";
@@ -35,6 +35,8 @@ export function useGraph(selection) {
   const name = JSON.stringify(selection);
   const isHidden = useStore(hidden);
   const candidates = useNamespaces().slice(0, selection.namespace ? 0 : MAX_CANDIDATES);
+  // Later namespaces wait for the next subscription: where they come and go, the map would start over all the time.
+  const areListed = useStore(listedNamespaces) !== null && !selection.namespace;
   const [state, setState] = useState(/** @type {State} */ ({ name }));
   const [attempt, setAttempt] = useState(0);
   useEffect(() => {
@@ -48,6 +50,6 @@ export function useGraph(selection) {
           setState((last) => ({ name, error, graph: retrying && last.name === name ? last.graph : undefined })),
       },
     );
-  }, [name, isHidden, candidates.join(), attempt]);
+  }, [name, isHidden, areListed, attempt]);
   return { ...(state.name === name ? state : { name }), retry: () => setAttempt(attempt + 1) };
 }

@@ -12,6 +12,8 @@ import { troubleFirst } from "./link.js";
 /** @typedef {{path: string, arrow: string, caption: Rectangle, crowded: boolean}} Route */
 
 const ARROW = 9;
+/** Resolution of the index of links. */
+const CELL = 16;
 /** Distance at which a link passes a box. */
 const CLEARANCE = 20;
 /** Reach of a link that returns to the column where it began. */
@@ -24,7 +26,7 @@ const LOOPS = {
 /** Largest distance of neighbouring anchors. */
 const ANCHOR_GAP = 14;
 /** Places on a curve that a caption tries. */
-const CAPTION_PLACES = [0.5, 0.6, 0.4, 0.68, 0.32];
+const CAPTION_PLACES = [0.5, 0.6, 0.4, 0.68, 0.32, 0.78, 0.22];
 /** A caption sits on its link, or else just above or below it, as between two boxes that call each other. */
 const CAPTION_LIFTS = [16, 32, 0, 40, -8];
 
@@ -37,13 +39,19 @@ export function route(links, positions) {
   const boxes = [...positions.values()].map(boxAt).sort((a, b) => a.x - b.x);
   const taken = [...boxes];
   const routes = new Map();
-  for (const { link, curves, arrow } of [...lines(troubleFirst(links), positions, boxes), ...loops(links, positions)]) {
+  const all = [...lines(troubleFirst(links), positions, boxes), ...loops(links, positions)];
+  const linksUnder = indexLinks(all.map(({ curves }) => curves));
+  for (const { link, curves, arrow } of all) {
     const width = link.verdict === "Denied" ? 100 : 70;
     const places = CAPTION_PLACES.flatMap((t) => curves.map((curve) => pointOn(curve, t)));
     const captions = CAPTION_LIFTS.flatMap((lift) =>
       places.map(({ x, y }) => ({ x: x - width / 2, y: y - lift, width, height: 32 })),
     );
-    const free = captions.find((caption) => !taken.some((other) => overlap(caption, other, 1)));
+    // In a tangle, a caption would not say to which link it belongs.
+    const freeAmong = (/** @type {number} */ most, choices = captions) =>
+      choices.find((caption) => linksUnder(caption) <= most && !taken.some((other) => overlap(caption, other, 1)));
+    const free =
+      freeAmong(1, captions.slice(0, places.length)) ?? freeAmong(link.verdict === "Allowed" ? 3 : links.length);
     if (free) taken.push(free);
     routes.set(link.id, {
       path: curves.map(([start, ...rest]) => `M${pair(start)}C${rest.map(pair).join(" ")}`).join(""),
@@ -53,6 +61,35 @@ export function route(links, positions) {
     });
   }
   return routes;
+}
+
+/**
+ * Returns a function that estimates the number of links that pass an area.
+ * @param {Curve[][]} paths
+ * @returns {(area: Rectangle) => number}
+ */
+function indexLinks(paths) {
+  /** @type {Map<number, Set<Curve[]>>} */
+  const cells = new Map();
+  /** @type {(point: Point) => number} */
+  const cellOf = ({ x, y }) => Math.floor(x / CELL) * 4096 + Math.floor(y / CELL);
+  for (const path of paths) {
+    for (const curve of path) {
+      for (let t = 0; t <= 1; t += 1 / 16) {
+        const cell = cellOf(pointOn(curve, t));
+        cells.set(cell, (cells.get(cell) ?? new Set()).add(path));
+      }
+    }
+  }
+  return ({ x, y, width, height }) => {
+    const found = new Set();
+    for (let dx = CELL / 2; dx < width; dx += CELL) {
+      for (let dy = CELL / 2; dy < height; dy += CELL) {
+        for (const path of cells.get(cellOf({ x: x + dx, y: y + dy })) ?? []) found.add(path);
+      }
+    }
+    return found.size;
+  };
 }
 
 /**

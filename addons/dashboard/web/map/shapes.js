@@ -58,7 +58,7 @@ export function Line({ link, route, emphasis }) {
 
 /** @param {LinkProps} props */
 export function Caption({ link, route, emphasis }) {
-  if (route.crowded && link.verdict !== "Denied" && emphasis !== "selected") return null;
+  if (route.crowded && link.verdict !== "Denied" && emphasis !== "selected" && emphasis !== "near") return null;
   const { x, y, width, height } = route.caption;
   const [first, second] = caption(link);
   return html`<div class="map-caption ${linkClass(link)}" data-id=${link.id} data-emphasis=${emphasis}
