@@ -90,7 +90,8 @@ const ACTIONS = [
 export function ObjectActions({ kind, object, compact }) {
   const target = { kind, object: { ...object, apiVersion: kind.apiVersion, kind: kind.kind } };
   const actions = ACTIONS.filter(({ verb, applies }) => kind.verbs.includes(verb) && (!applies || applies(target)));
-  return html`<div class="row" role="group" aria-label="Actions">
+  // In a page's header, the buttons wrap together with their neighbours.
+  return html`<div class="row" role="group" aria-label="Actions" style=${compact ? {} : { display: "contents" }}>
     ${actions.map((action) => html`<${ActionButton} action=${action} target=${target} small=${compact} />`)}
   </div>`;
 }

@@ -98,7 +98,8 @@ function Pods({ entries, consents }) {
     {
       title: "Pod",
       wrap: true,
-      cell: ({ pod: { metadata } }) => html`<span class="muted">${metadata.namespace}/</span>${metadata.name}`,
+      cell: ({ pod: { metadata }, detail }) => html`<span class="muted">${metadata.namespace}/</span>${metadata.name}
+        <br /><small class="muted">${detail}</small>`,
     },
     {
       title: "State",
@@ -107,7 +108,6 @@ function Pods({ entries, consents }) {
           ? html`<${Status} text="Needs consent" tone="warn" />`
           : html`<${Status} text=${entry.state} tone=${POD_TONES[entry.state]} />`,
     },
-    { title: "Detail", wrap: true, cell: ({ detail }) => detail },
   ];
   // The table shows only its first rows, which must include those that the user has to look at.
   /** @param {Entry} entry */
