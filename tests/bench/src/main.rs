@@ -7,6 +7,7 @@
 mod address;
 mod api;
 mod busy;
+mod dashboard;
 mod failover;
 mod fake_nodes;
 mod figures;
@@ -25,7 +26,7 @@ mod usage;
 use anyhow::{Result, bail};
 
 /// Benchmarks by name.
-const BENCHES: [(&str, &str); 17] = [
+const BENCHES: [(&str, &str); 18] = [
     ("startup", "seconds to API ready, node ready, first Pod running; idle memory"),
     ("failover", "outage at leader kill; takeover of scheduler and controllers"),
     ("address", "kubectl and etcdctl at the virtual address after a power loss"),
@@ -45,6 +46,7 @@ const BENCHES: [(&str, &str); 17] = [
         "scale",
         "three masters with 5,000 nodes and 150,000 Pods: heartbeats, a rollout, a lost zone",
     ),
+    ("dashboard", "first view; lists and map with 50,000 Pods; cost of collecting connections"),
     ("store", "the store compared with etcd, loaded by etcd's benchmark"),
     ("open-loop", "the store compared with etcd, with clients that don't wait for each other"),
     ("floor", "the store and a mock without Raft and state, both compared with etcd"),
@@ -83,6 +85,7 @@ async fn main() -> Result<()> {
             "scheduler" => scheduler::run().await?,
             "placement" => placement::run().await?,
             "scale" => scale::run().await?,
+            "dashboard" => dashboard::run().await?,
             "pods" => pods::run().await?,
             "images" => images::run().await?,
             "network" => network::run()?,
