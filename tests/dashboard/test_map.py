@@ -326,6 +326,7 @@ class States(MapTest):
 
     @disruptive  # No other map may be open.
     def test_nodes_collect_only_while_the_tab_is_visible(self):
+        self.create(pod("quiet", nodeName="node-1"))
         page = self.open_map()
         for hidden in (False, True, False):
             page.evaluate(SET_HIDDEN, hidden)

@@ -18,7 +18,7 @@ fn peer(app: &str, replica: usize) -> Peer {
         container: Some("main".into()),
         process: Some(format!("{app}d")),
         node: Some(format!("n{replica}")),
-        address: None,
+        ..Peer::default()
     }
 }
 
