@@ -236,6 +236,24 @@ class Panel(MapTest):
         page.get_by_role("dialog").get_by_role("button", name="Scale").click()
         self.until("the Deployment is scaled", lambda: self.get(web)["spec"]["replicas"] == 2)
 
+    def test_a_custom_workload_is_not_taken_for_the_built_in_one_of_its_name(self):
+        group, names = f"{self.namespace}.example.com", {"kind": "StatefulSet", "plural": "statefulsets"}
+        versions = [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}]
+        custom = self.create(
+            workload("db", kind="StatefulSet"),
+            manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"statefulsets.{group}",
+                     spec={"group": group, "scope": "Namespaced", "names": names, "versions": versions}),
+            manifest(f"{group}/v1", "StatefulSet", "db"),
+        )
+        owned = pod("owned")
+        owned["metadata"]["ownerReferences"] = [{"apiVersion": f"{group}/v1", "kind": "StatefulSet", "name": "db",
+                                                 "uid": custom["metadata"]["uid"], "controller": True}]
+        self.create(owned)
+        self.open_map()
+        for kind, one in [(f"StatefulSet.{group}", custom), ("StatefulSet", workload("db", kind="StatefulSet"))]:
+            self.box(f"{kind}/db").press("Enter")
+            expect(self.details.get_by_role("link", name="db", exact=True)).to_have_attribute("href", self.url(one))
+
     def test_the_keyboard_opens_and_closes_the_panel(self):
         self.create(pod("quiet"))
         page = self.open_map()

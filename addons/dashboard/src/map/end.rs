@@ -37,6 +37,8 @@ pub(super) enum Key<'a> {
     Host(&'a str),
     /// Node and process.
     HostProcess([&'a str; 2]),
+    /// One master that is no node, or all.
+    Master(Option<IpAddr>),
     /// One address outside the cluster, or all.
     External(Option<IpAddr>),
     Unknown(Option<IpAddr>),
@@ -52,6 +54,7 @@ impl<'a> Key<'a> {
             ["pod", namespace, name] => Self::Pod([namespace, name]),
             ["container", namespace, pod, name] => Self::Container([namespace, pod, name]),
             ["host", name] => Self::Host(name),
+            ["master"] => Self::Master(None),
             ["external"] => Self::External(None),
             ["unknown"] => Self::Unknown(None),
             _ => return None,
@@ -69,6 +72,8 @@ impl fmt::Display for Key<'_> {
             Self::Process(path) => write!(f, "process/{}", path.join("/")),
             Self::Host(name) => write!(f, "host/{name}"),
             Self::HostProcess(path) => write!(f, "host-process/{}", path.join("/")),
+            Self::Master(Some(address)) => write!(f, "master/{address}"),
+            Self::Master(None) => f.write_str("master"),
             Self::External(Some(address)) => write!(f, "external/{address}"),
             Self::External(None) => f.write_str("external"),
             Self::Unknown(Some(address)) => write!(f, "unknown/{address}"),
@@ -89,6 +94,7 @@ pub(super) struct End<'a> {
     container: &'a str,
     process: &'a str,
     address: Option<IpAddr>,
+    is_master: bool,
 }
 
 impl<'a> End<'a> {
@@ -104,6 +110,7 @@ impl<'a> End<'a> {
             container: text(&peer.container),
             process: text(&peer.process),
             address: peer.address,
+            is_master: peer.master,
         }
     }
 
@@ -125,6 +132,7 @@ impl<'a> End<'a> {
         let address = self.address.filter(|_| is_detailed);
         match (self.kind, level) {
             (PeerKind::Hidden, _) => Key::Hidden,
+            (PeerKind::External, _) if self.is_master => Key::Master(address),
             (PeerKind::External, _) => Key::External(address),
             (PeerKind::Unknown, _) => Key::Unknown(address),
             (PeerKind::Host, Level::Process) if !process.is_empty() => {

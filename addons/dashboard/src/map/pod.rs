@@ -52,7 +52,9 @@ struct Labels {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Owner {
+    api_version: String,
     kind: String,
     name: String,
     controller: Option<bool>,
@@ -117,7 +119,7 @@ impl Container {
 impl Meta {
     fn workload(&self) -> Workload {
         let owner = self.owner_references.iter().find(|owner| owner.controller == Some(true));
-        let controller = owner.map(|owner| (owner.kind.as_str(), owner.name.as_str()));
+        let controller = owner.map(|it| [&it.api_version, &it.kind, &it.name].map(String::as_str));
         Workload::of(&self.name, controller, self.labels.template_hash.as_deref())
     }
 }

@@ -23,7 +23,8 @@ fn peer(app: &str, replica: usize) -> Peer {
 }
 
 fn pod_with(app: &str, replica: usize, status: &Value) -> Arc<Pod> {
-    let owner = json!({"kind": "ReplicaSet", "name": format!("{app}-abc"), "controller": true});
+    let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{app}-abc"),
+        "controller": true});
     let pod = json!({
         "metadata": {"namespace": "shop", "name": format!("{app}-{replica}"),
             "labels": {"pod-template-hash": "abc"}, "ownerReferences": [owner]},
@@ -148,6 +149,17 @@ fn outside_addresses_are_one_vertex_among_workloads() {
     assert_eq!(vertices(&build(&flows, &[], Level::Workload))[1..], ["external", "hidden"]);
     let expected = ["external/192.0.2.1", "external/192.0.2.2", "hidden"];
     assert_eq!(vertices(&build(&flows, &[], Level::Pod))[1..], expected);
+}
+
+#[test]
+fn masters_are_not_part_of_the_outside() {
+    let flows = [("192.0.2.1", true), ("192.0.2.2", false)].map(|(address, master)| {
+        let (kind, address) = (PeerKind::External, address.parse().ok());
+        flow(peer("web", 1), Peer { kind, address, master, ..Peer::default() }, 6443)
+    });
+    assert_eq!(vertices(&build(&flows, &[], Level::Workload))[1..], ["master", "external"]);
+    let focused = Filter { focus: Key::parse_group("master"), ..Filter::default() };
+    assert_eq!(vertices(&filtered(&flows, &[], Level::Pod, &focused))[1..], ["master/192.0.2.1"]);
 }
 
 #[test]

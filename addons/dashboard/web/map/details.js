@@ -57,11 +57,17 @@ export function Details({ id, graph, onSelect }) {
 }
 
 /**
+ * Name of a kind in a vertex's id (`Workload` of the flows API).
+ * @param {import("../core/kinds.js").Kind} kind
+ */
+const nameOf = ({ kind, group }) => (["", "apps", "batch"].includes(group) ? kind : `${kind}.${group}`);
+
+/**
  * Watches the API object of a vertex.
  * @param {import("./vertex.js").Description} description
  */
 function useObject({ object: reference, namespace }) {
-  const kind = useKinds().find((kind) => kind.kind === reference?.kind && kind.namespaced === Boolean(namespace));
+  const kind = useKinds().find((kind) => nameOf(kind) === reference?.kind && kind.namespaced === Boolean(namespace));
   const fieldSelector = `metadata.name=${reference?.name}`;
   const { items, error } = useWatch(kind ? { path: apiPath(kind, namespace), fieldSelector } : null);
   const found = items.find((item) => item.metadata.name === reference?.name);
@@ -74,7 +80,7 @@ function VertexDetails({ id, graph, onSelect }) {
   const { namespace, container, within, parts, note } = description;
   const { kind, object, error } = useObject(description);
   const vertex = graph.vertices.find((vertex) => vertex.id === id);
-  const isPod = object?.kind === "Pod";
+  const isPod = object && kind?.id === "pods";
   const health = isPod && !within ? { text: podStatus(object) } : vertex && healthOf(vertex);
   const node = object?.spec?.nodeName;
   const page = kind && object && objectUrl(kind, namespace, object.metadata.name);

@@ -17,7 +17,7 @@
  * @property {string} [namespace]
  * @property {string} [within] Pod or node of a container or process.
  * @property {string} [container]
- * @property {{kind: string, name: string}} [object]
+ * @property {{kind: string, name: string}} [object] A kind that is not built in ends with its group.
  * @property {{level: string, label: string}} [parts] Level to which the vertex opens.
  * @property {string} [note]
  */
@@ -39,7 +39,7 @@ const DESCRIPTIONS = {
   }),
   workload: ([namespace, kind = "", name = ""]) => ({
     name,
-    kind,
+    kind: kind.replace(/\..*/, ""),
     namespace,
     icon: WORKLOAD_ICONS[kind] ?? "boxes",
     object: { kind, name },
@@ -87,6 +87,12 @@ const DESCRIPTIONS = {
     within: node,
     icon: "cpu",
     object: { kind: "Node", name: node },
+  }),
+  master: ([address]) => ({
+    name: address ?? "Masters",
+    kind: "Control plane",
+    icon: "server",
+    parts: address ? undefined : ADDRESSES,
   }),
   external: ([address]) => ({
     name: address ?? "Outside",

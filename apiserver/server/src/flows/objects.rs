@@ -86,7 +86,8 @@ fn pod(pod: &Value) -> Pod {
 fn workload(metadata: &Value) -> Workload {
     let controller =
         list(metadata, "/ownerReferences").iter().find(|one| fields::flag(one, "/controller"));
-    let controller = controller.map(|one| (text(one, "/kind"), text(one, "/name")));
+    let controller =
+        controller.map(|one| ["/apiVersion", "/kind", "/name"].map(|at| text(one, at)));
     Workload::of(
         text(metadata, "/name"),
         controller,

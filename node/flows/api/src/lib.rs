@@ -119,14 +119,21 @@ pub enum PeerKind {
 /// Controller of a Pod, with a Deployment in place of its ReplicaSet; the Pod itself if it has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Workload {
+    /// With its API group unless that is built in, as kubectl takes it: `StatefulSet.apps.kruise.io`.
     pub kind: String,
     pub name: String,
 }
 
 impl Workload {
-    /// Takes a Pod's name, kind and name of its controller, and its label `pod-template-hash`.
-    pub fn of(pod: &str, controller: Option<(&str, &str)>, template_hash: Option<&str>) -> Self {
-        let (kind, name) = match controller {
+    /// Takes a Pod's name, `apiVersion`, kind and name of its controller, and its label `pod-template-hash`.
+    pub fn of(pod: &str, controller: Option<[&str; 3]>, template_hash: Option<&str>) -> Self {
+        if let Some([api_version, kind, name]) = controller
+            && let Some((group, _)) = api_version.split_once('/')
+            && !matches!(group, "apps" | "batch")
+        {
+            return Self { kind: format!("{kind}.{group}"), name: name.into() };
+        }
+        let (kind, name) = match controller.map(|[_, kind, name]| (kind, name)) {
             None | Some(("Node", _)) => ("Pod", pod),
             // The Deployment controller appends the hash to the names of its ReplicaSets.
             Some(("ReplicaSet", name)) => template_hash
