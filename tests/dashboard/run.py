@@ -3,10 +3,12 @@
 
 import argparse
 import contextlib
+import ctypes
 import importlib.util
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -22,6 +24,7 @@ from cluster import missing_programs  # noqa: E402
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/trireme/target")).resolve()
 # The virtual environment that scripts/setup.sh creates.
 PLAYWRIGHT = Path(os.environ.get("TOOLS", TARGET / "tools")) / "playwright"
+CLONE_NEWNET = 0x40000000
 
 
 def parse_options():
@@ -79,6 +82,17 @@ def interrupt(cluster, directory):
     os._exit(1)
 
 
+def isolate_network():
+    """Chromium aborts its requests when the machine gets a new address, also from another cluster or by IPv6."""
+    # Python has `os.unshare` from 3.12 on.
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET):
+        return False
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    with contextlib.suppress(FileNotFoundError):
+        Path("/proc/sys/net/ipv6/conf/default/disable_ipv6").write_text("1")
+    return True
+
+
 def main():
     options = parse_options()
     python = PLAYWRIGHT / "bin/python"
@@ -92,6 +106,8 @@ def main():
     tests = select(options)
     if not tests:
         sys.exit("error: no test matches")
+    if not options.cluster and not isolate_network():
+        return outcome.skip("browser", "the right to create network namespaces")
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="dashboard-", ignore_cleanup_errors=True))
         cluster = harness.start(stack, options, directory)
