@@ -43,8 +43,8 @@ test-full: setup ## Also run machines, more seeds, recordings, third-party clien
 
 verify: setup deny unused ## Run all checks that need no cluster, and those of dependencies
 	@$(RUNNER) lints tidy unit scripts
-fix: ## Fix formatting and simple lints
-	cargo fmt --all
+fix: setup ## Fix formatting and simple lints
+	cargo fmt --all && biome check --write
 	cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 fmt: ## Check code formatting
 	cargo fmt --all --check
