@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use stdx::Shutdown;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::{reports::Reports, visibility::Visibility, watches::Watches};
@@ -32,6 +33,8 @@ use crate::{backend, storage};
 /// Time without requests after which watches end and reports are dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_FLOWS: usize = 20_000;
+/// A join takes a thread and memory for all records, and flow control admits hundreds of requests at once.
+const CONCURRENT_JOINS: usize = 2;
 
 /// State that all viewers share.
 struct Caches {
@@ -47,6 +50,7 @@ pub(crate) struct Flows {
     backends: Arc<backend::Pool>,
     shutdown: Shutdown,
     caches: Arc<Mutex<Option<UsedCaches>>>,
+    joins: Semaphore,
 }
 
 /// Whether a request is for [`Flows::list`].
@@ -64,7 +68,13 @@ impl Flows {
         backends: Arc<backend::Pool>,
         shutdown: Shutdown,
     ) -> Self {
-        Self { storage, backends, shutdown, caches: Arc::default() }
+        Self {
+            storage,
+            backends,
+            shutdown,
+            caches: Arc::default(),
+            joins: Semaphore::new(CONCURRENT_JOINS),
+        }
     }
 
     /// Authorizes a request, and returns the JSON of its response.
@@ -84,11 +94,14 @@ impl Flows {
         let nodes = directory.nodes_of(namespace);
         let (mut reports, problems) = caches.reports.get(&directory, &nodes).await;
         let reporting_nodes = reports.len();
+        let mut permit = self.joins.acquire().await;
         let mut flows = stdx::task::in_place(|| join::flows(&directory, &reports, namespace));
         // Problems of these nodes are left out: they would tell where hidden peers run.
         let further = &join::nodes_of(&flows) - &nodes;
         if !further.is_empty() {
+            drop((flows, permit));
             reports.extend(caches.reports.get(&directory, &further).await.0);
+            permit = self.joins.acquire().await;
             flows = stdx::task::in_place(|| join::flows(&directory, &reports, namespace));
         }
         let visibility = Visibility::of(access, user, &flows).await;
@@ -106,6 +119,7 @@ impl Flows {
                 problems,
             })
         });
+        drop(permit);
         json.map(Bytes::from).map_err(|error| Status::internal(&error.to_string()))
     }
 

@@ -13,6 +13,8 @@ const MAX_ATTEMPTS: usize = 50_000;
 /// Ticks after which a lasting attempt, such as a stream of datagrams, is counted again to stay visible.
 const RECOUNT_TICKS: u32 = 30;
 const MAX_POLICIES: usize = 16;
+/// Each record repeats the names, and the API server refuses a node's whole report if it is too large.
+const MAX_POLICY_NAME_BYTES: usize = 512;
 
 #[derive(Default)]
 pub(crate) struct Denials {
@@ -52,8 +54,8 @@ impl Denials {
         }
         self.attempts.insert(tuple, self.ticks);
         let policies = self.policies.entry((isolated, direction));
-        let policies = policies.or_insert_with(|| node.isolating_policies(isolated, direction));
-        policies.truncate(MAX_POLICIES);
+        let policies =
+            policies.or_insert_with(|| first_names(node.isolating_policies(isolated, direction)));
         let dialed = if packet.prefix == "egress-dnat" { UNKNOWN_DESTINATION } else { destination };
         let route = Route { protocol, source, destination };
         let key = Key {
@@ -67,6 +69,14 @@ impl Denials {
             counter.add(1, [0, 0]);
         }
     }
+}
+
+fn first_names(mut policies: Vec<String>) -> Vec<String> {
+    policies.truncate(MAX_POLICIES);
+    while policies.iter().map(String::len).sum::<usize>() > MAX_POLICY_NAME_BYTES {
+        policies.pop();
+    }
+    policies
 }
 
 /// Addresses of an IP packet that may begin a connection.
@@ -93,6 +103,12 @@ fn parse(packet: &[u8]) -> Option<(Protocol, Tuple)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn policies_are_limited_by_number_and_by_the_length_of_their_names() {
+        let kept = |length| first_names(vec!["a".repeat(length); 20]).len();
+        assert_eq!([kept(10), kept(253)], [16, 2]);
+    }
 
     #[test]
     fn only_complete_headers_of_a_syn_are_an_attempt() {

@@ -3,11 +3,16 @@
 use flows_api::report::{Key, Owner, PodName};
 use flows_api::{Peer, PeerKind, Protocol};
 use ipnet::IpNet;
+use jiff::Timestamp;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::objects::{Node, Object, Pod, Service};
+
+/// Time for which an ended or deleted Pod keeps its address: longer than agents report its flows.
+pub(super) const ENDED_POD_RETENTION: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Frontend {
@@ -100,13 +105,18 @@ impl Directory {
     /// The peer with an address. One that several objects report has no owner.
     pub(super) fn peer(&self, address: IpAddr) -> Peer {
         let claims = self.claims.get(&address).into_iter().flatten();
-        let (ended, current): (Vec<_>, Vec<_>) =
-            claims.partition(|one| matches!(one, Object::Pod(pod) if pod.has_ended));
+        let (mut ended, current): (Vec<_>, Vec<_>) =
+            claims.partition(|one| matches!(one, Object::Pod(pod) if pod.ended.is_some()));
+        // A finished Job's status has its address for days, while Pods of other namespaces come and go with it.
+        let oldest = || Some(Timestamp::now() - ENDED_POD_RETENTION);
+        ended.retain(|one| matches!(one, Object::Pod(pod) if pod.ended > oldest()));
         let claims = if current.is_empty() { ended } else { current };
         let kind = match claims[..] {
             [Object::Pod(pod)] => return pod_peer(pod, address),
             [Object::Node(node)] => return host_peer(&node.name),
-            [] if !self.is_internal(address) => PeerKind::External,
+            [] if !self.is_internal(address) && !self.claims.contains_key(&address) => {
+                PeerKind::External
+            }
             _ => PeerKind::Unknown,
         };
         Peer {

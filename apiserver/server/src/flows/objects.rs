@@ -4,6 +4,7 @@ use api::fields::{self, list, text, texts};
 use flows_api::report::PodName;
 use flows_api::{Protocol, Workload};
 use ipnet::IpNet;
+use jiff::Timestamp;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -24,8 +25,8 @@ pub(super) struct Pod {
     pub workload: Workload,
     /// Empty on the node's own network.
     pub addresses: Vec<IpAddr>,
-    /// Whether it has released its addresses.
-    pub has_ended: bool,
+    /// When it has released its addresses.
+    pub ended: Option<Timestamp>,
 }
 
 #[derive(PartialEq)]
@@ -79,8 +80,16 @@ fn pod(pod: &Value) -> Pod {
         node: text(pod, "/spec/nodeName").into(),
         workload: workload(&pod["metadata"]),
         addresses: if is_on_host { Vec::new() } else { addresses(pod, "/status/podIPs", "/ip") },
-        has_ended: matches!(text(pod, "/status/phase"), "Succeeded" | "Failed"),
+        ended: matches!(text(pod, "/status/phase"), "Succeeded" | "Failed").then(|| last_exit(pod)),
     }
+}
+
+/// The epoch if no container tells it.
+fn last_exit(pod: &Value) -> Timestamp {
+    let lists = ["/status/initContainerStatuses", "/status/containerStatuses"];
+    let containers = lists.into_iter().flat_map(|path| list(pod, path));
+    let exits = containers.filter_map(|one| text(one, "/state/terminated/finishedAt").parse().ok());
+    exits.max().unwrap_or(Timestamp::UNIX_EPOCH)
 }
 
 fn workload(metadata: &Value) -> Workload {

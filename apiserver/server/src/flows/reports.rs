@@ -28,7 +28,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENT_FETCHES: usize = 64;
 /// Limit of the nodes that one list asks.
 const MAX_NODES: usize = 500;
-const MAX_REPORT_BYTES: usize = 8 << 20;
+/// Enough for an agent's 5,000 records with the longest names.
+const MAX_REPORT_BYTES: usize = 12 << 20;
 /// Limit of records, which the nodes share equally.
 const MAX_RECORDS: usize = 200_000;
 /// Limits of the text that a node controls. Those of an honest agent are lower.

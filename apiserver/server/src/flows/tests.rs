@@ -1,7 +1,7 @@
 //! Joins and views of made-up reports. Node `nN` has the address 192.0.2.N and Pods in 10.0.N.0/24.
 
 use flows_api::report::{Key, Outcome, Owner, PodName, Record, Report, Route};
-use flows_api::{Denial, Direction, Flow, Peer, Protocol, Traffic};
+use flows_api::{Denial, Direction, Flow, Peer, PeerKind, Protocol, Traffic};
 use futures::FutureExt;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -146,6 +146,21 @@ fn other_namespaces_leave_no_name_address_port_or_policy() {
         {"destination": {"kind": "Hidden"}, "protocol": "TCP", "verdict": "Denied", "denial": {"direction": "Ingress", "policies": []}},
         {"destination": {"kind": "Hidden"}, "protocol": "TCP", "verdict": "Allowed"}]);
     assert_eq!((json!(edges), all[1].traffic.connections), (expected, 5));
+}
+
+#[test]
+fn a_pod_that_has_ended_long_ago_does_not_get_the_flows_of_its_address() {
+    let job = |namespace: &str, exit: &str| {
+        let pod = json!({"kind": "Pod", "metadata": {"namespace": namespace, "name": "job"}, "spec": {"nodeName": "n1"},
+            "status": {"phase": "Succeeded", "podIPs": [{"ip": "10.0.1.5"}],
+                "containerStatuses": [{"state": {"terminated": {"finishedAt": exit}}}]}});
+        Object::of(&pod).unwrap()
+    };
+    let jobs =
+        [job("old", "2020-01-01T00:00:00Z"), job("new", &jiff::Timestamp::now().to_string())];
+    let peer = |pods: &[Object]| Directory::new(pods.iter(), &[]).peer([10, 0, 1, 5].into());
+    assert_eq!(peer(&jobs[..1]).kind, PeerKind::Unknown);
+    assert_eq!(peer(&jobs).namespace.as_deref(), Some("new"));
 }
 
 #[test]

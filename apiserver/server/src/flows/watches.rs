@@ -3,6 +3,7 @@
 use api::status::Status;
 use bytes::Bytes;
 use ipnet::IpNet;
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use stdx::Shutdown;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::directory::Directory;
+use super::directory::{Directory, ENDED_POD_RETENTION};
 use super::objects::{Object, Pod};
 use crate::storage::follow::{Follower, follow};
 use crate::storage::{Event, Item, Shared, keys};
@@ -19,8 +20,6 @@ use crate::storage::{Event, Item, Shared, keys};
 /// Number of watched prefixes.
 const RESOURCES: usize = 4;
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time for which a deleted Pod keeps its name: longer than agents report its flows.
-const DELETED_POD_RETENTION: Duration = Duration::from_secs(180);
 const MAX_DELETED_PODS: usize = 10_000;
 
 #[derive(Default)]
@@ -67,7 +66,7 @@ impl Watches {
         }
         Ok(stdx::task::in_place(|| {
             let Content { objects, deleted_pods, directory } = &mut *self.content.lock();
-            deleted_pods.retain(|(at, _)| at.elapsed() < DELETED_POD_RETENTION);
+            deleted_pods.retain(|(at, _)| at.elapsed() < ENDED_POD_RETENTION);
             let all = deleted_pods
                 .iter()
                 .map(|(_, pod)| pod)
@@ -125,7 +124,7 @@ impl Follower for Watch {
             if content.deleted_pods.len() == MAX_DELETED_PODS {
                 content.deleted_pods.pop_front();
             }
-            let ended = Pod { has_ended: true, ..Pod::clone(&pod) };
+            let ended = Pod { ended: pod.ended.or(Some(Timestamp::now())), ..Pod::clone(&pod) };
             content.deleted_pods.push_back((Instant::now(), Object::Pod(ended.into())));
         }
     }
