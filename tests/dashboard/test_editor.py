@@ -241,6 +241,26 @@ class Edit(EditorTest):
         expect(self.page.get_by_role("region", name="YAML")).to_contain_text("kept: aHVudGVyMg==")
 
     @slow
+    def test_string_data_does_not_replace_a_value_that_changed_meanwhile(self):
+        secret = self.create(manifest("v1", "Secret", "s", stringData={"key": "old"}))
+        self.edit(secret, "type: Opaque", "type: Opaque\nstringData: {key: €}")
+        self.review()
+        expect(self.dialog).to_be_visible()
+        rotated = self.patch(secret, {"stringData": {"key": "rotated"}})
+        self.button("Save").click()
+        expect(self.dialog).to_contain_text("data.key was also changed")
+        self.assertEqual(self.get(secret), rotated)
+        self.button("Use mine").click()
+        self.confirm("Save")
+        self.assertEqual(self.get(secret)["data"], {"key": "4oKs"})
+
+    @slow
+    def test_the_download_of_a_hidden_secret_says_that_it_is_no_backup(self):
+        self.open(self.url(self.create(manifest("v1", "Secret", "s", stringData={"a": "b"})), "yaml"))
+        self.button("Download").click()
+        expect(self.page.locator(".toast")).to_contain_text("lacks the values")
+
+    @slow
     def test_the_text_survives_a_new_sign_in(self):
         config = self.edit(self.create(config_map("c", a="old")), "a: old", "a: mine")
         self.gateway.process.kill()
@@ -249,10 +269,13 @@ class Edit(EditorTest):
         expect(self.page.locator(".editor-problems")).to_contain_text("does not respond")
         restarted = self.start_gateway(port=self.gateway.origin.rpartition(":")[2])
         self.page.get_by_label("Token").fill(restarted.token)
+        asks_before_leaving = "!dispatchEvent(new Event('beforeunload', {cancelable: true}))"
+        self.assertTrue(self.page.evaluate(asks_before_leaving))
         self.button("Sign in").click()
         self.review()
         self.confirm("Save")
         self.assertEqual(self.get(config)["data"], {"a": "mine"})
+        self.assertFalse(self.page.evaluate(asks_before_leaving))
 
     @slow
     def test_a_long_object_is_edited_at_its_end(self):

@@ -45,15 +45,21 @@ export function useQuery(name, fallback = "") {
 }
 
 /**
- * Asks before the user leaves the view or tab.
- * @param {boolean} active
+ * Asks before the user leaves the view or tab, until the returned function is called.
+ * @param {string} question
  */
-export function useLeaveGuard(active, question = "Discard your unsaved changes?") {
-  useLayoutEffect(() => {
-    const guard = { question };
-    if (active) guards.add(guard);
-    return () => void guards.delete(guard);
-  }, [active, question]);
+export function guardLeaving(question) {
+  const guard = { question };
+  guards.add(guard);
+  return () => void guards.delete(guard);
+}
+
+/**
+ * @param {boolean} active
+ * @param {string} question
+ */
+export function useLeaveGuard(active, question) {
+  useLayoutEffect(() => (active ? guardLeaving(question) : undefined), [active, question]);
 }
 
 /** Takes over the page's own links and the browser's history. */

@@ -2,7 +2,7 @@
 import { plural } from "../core/format.js";
 import { kindById, kindOf, objectUrl, useKinds } from "../core/kinds.js";
 import { useNamespace } from "../core/namespaces.js";
-import { useLeaveGuard, useQuery } from "../core/router.js";
+import { useQuery } from "../core/router.js";
 import { maskSecret } from "../core/secrets.js";
 import { useSession } from "../core/session.js";
 import { html, useRef, useState } from "../core/view.js";
@@ -36,11 +36,10 @@ export function Create() {
 function Form({ kind }) {
   const session = useSession();
   const namespace = useNamespace() || session.namespace || "default";
-  const [draft, setDraft] = useDraft(/** @type {{text?: string, unsaved?: boolean}} */ ({}));
+  const [draft, setDraft] = useDraft(/** @type {{text?: string, unsaved?: boolean}} */ ({}), (it) => !!it.unsaved);
   const { text = kind ? templateOf(kind) : "", unsaved = false } = draft;
   const [{ items, problems, busy }, setProgress] = useState(/** @type {Progress} */ ({}));
   const [created, setCreated] = useState({ items: /** @type {Item[]} */ ([]), complete: true });
-  useLeaveGuard(unsaved);
   /** @param {() => Promise<Progress>} step */
   const run = async (step) => {
     if (busy) return;

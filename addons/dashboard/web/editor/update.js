@@ -1,7 +1,8 @@
 // Saving an edit. Each write merges it into the latest object and names that resourceVersion, so it replaces only
 // values that the user has seen.
 import { apiPath } from "../core/kinds.js";
-import { lineOf, parseManifests, TextError } from "./document.js";
+import { isSecret } from "../core/secrets.js";
+import { isMapping, lineOf, parseManifests, TextError } from "./document.js";
 import { exact, retryOnConflict } from "./exact.js";
 import { equal, merge } from "./merge.js";
 import { unmask } from "./unmask.js";
@@ -51,7 +52,25 @@ export function parseEdit(kind, base, text) {
     if (before !== after)
       throw new TextError(`${field} cannot be changed. Use Create for a copy.`, lineOf(node, field));
   }
-  return { kind, base, node, mine: editable(kind, unmask(manifest, base)), decisions: [] };
+  return { kind, base, node, mine: editable(kind, withoutStringData(unmask(manifest, base))), decisions: [] };
+}
+
+/**
+ * Moves a Secret's `stringData` into `data` as the server would, so that the merge sees which values it replaces.
+ * Malformed fields are left for the server to reject.
+ * @param {KubeObject} object
+ * @returns {KubeObject}
+ */
+function withoutStringData(object) {
+  const { stringData, ...rest } = object;
+  if (!isSecret(object) || !isMapping(stringData) || !isMapping(object.data ?? {})) return object;
+  const entries = Object.entries(stringData);
+  if (entries.some(([, text]) => typeof (text ?? "") !== "string")) return object;
+  const encoded = entries.map(([key, text]) => {
+    const bytes = Array.from(new TextEncoder().encode(text ?? ""), (byte) => String.fromCharCode(byte));
+    return [key, btoa(bytes.join(""))];
+  });
+  return { ...rest, data: { ...object.data, ...Object.fromEntries(encoded) } };
 }
 
 /**

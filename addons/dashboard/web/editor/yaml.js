@@ -1,7 +1,7 @@
 // The YAML tab of an object: live to read, and an editor on request.
 import { useCan } from "../core/access.js";
 import { apiPath } from "../core/kinds.js";
-import { useLeaveGuard, useQuery } from "../core/router.js";
+import { useQuery } from "../core/router.js";
 import { isSecret, MASK, maskSecret } from "../core/secrets.js";
 import { html, useEffect, useMemo, useState } from "../core/view.js";
 import { Button, Checkbox, CopyButton } from "../ui/controls.js";
@@ -23,7 +23,7 @@ import { editable, parseEdit, update } from "./update.js";
 
 /** @param {{kind: Kind, object: KubeObject}} props */
 export function YamlTab({ kind, object }) {
-  const [draft, setDraft] = useDraft(/** @type {Draft | null} */ (null));
+  const [draft, setDraft] = useDraft(/** @type {Draft | null} */ (null), (it) => it?.text !== it?.original);
   const [requested, setRequested] = useQuery("edit");
   /** @param {boolean} revealed */
   const start = (revealed) =>
@@ -56,6 +56,10 @@ function Reading({ kind, object, onEdit }) {
     const shown = managed ? precise : { ...precise, metadata };
     return toYaml(revealed ? shown : maskSecret(shown));
   }, [precise, managed, revealed]);
+  const save = () => {
+    download(`${name}.yaml`, text);
+    if (isSecret(object) && !revealed) toast("The file lacks the values. Tick Show values to include them.", "warn");
+  };
   const edit = () => {
     setBusy(true);
     onEdit(revealed).then(() => setBusy(false));
@@ -66,8 +70,7 @@ function Reading({ kind, object, onEdit }) {
       ${isSecret(object) && html`<${Checkbox} label="Show values" checked=${revealed} onChange=${setRevealed} />`}
       <span class="spacer" />
       <${CopyButton} text=${text} label="Copy YAML" />
-      <${Button} small variant="ghost" icon="download" label="Download"
-        onClick=${() => download(`${name}.yaml`, text)} />
+      <${Button} small variant="ghost" icon="download" label="Download" onClick=${save} />
       ${
         kind.verbs.includes("update") &&
         html`<${Button} icon="pencil" busy=${busy} disabled=${!allowed} onClick=${edit}
@@ -99,7 +102,6 @@ function Editing({ kind, draft, setDraft }) {
     /** @type {{review?: {edit: Edit, outcome: Outcome}, problems?: Problem[], busy?: boolean}} */ ({}),
   );
   const changed = text !== draft.original;
-  useLeaveGuard(changed);
   /** @type {(earlier?: Edit, reviewed?: Outcome) => Promise<void>} */
   const write = async (earlier, reviewed) => {
     if (busy) return;
