@@ -101,6 +101,30 @@ class Frame(DashboardTest):
             expect(self.open(path).get_by_role("alert")).to_contain_text(message)
 
     @slow
+    def test_a_part_whose_download_was_aborted_can_be_loaded_again(self):
+        page = self.open_list("notes")
+        for file in ["object/object.css", "actions/actions.js", "actions/confirmation.js"]:
+            page.route(f"**/static/{file}", lambda route: route.abort(), times=1)
+        page.get_by_role("link", name="notes").click()
+        self.button("Reload").click()
+        expect(page.get_by_role("region", name="Metadata")).to_be_visible()
+        self.screenshot("not-loaded")
+        self.button("Reload").click()
+        self.button("Delete").click()
+        with page.expect_event("load"):
+            self.button("Reload", self.dialog).click()
+        self.button("Delete").click()
+        expect(self.dialog).to_contain_text("Delete ConfigMap notes")
+
+    @slow
+    def test_a_link_signs_in_although_its_first_request_was_aborted(self):
+        gateway = self.start_gateway()
+        page = self.new_page(gateway.origin)
+        page.route("**/gateway/session", lambda route: route.abort(), times=1)
+        page.goto(gateway.url)
+        expect(page.get_by_role("navigation", name="Main")).to_be_visible()
+
+    @slow
     def test_a_silent_gateway_marks_the_view_stale_until_it_is_back(self):
         page = self.open_list("before")
         self.gateway.process.send_signal(signal.SIGSTOP)

@@ -5,7 +5,7 @@ import { objectUrl } from "../core/kinds.js";
 import { html, useState } from "../core/view.js";
 import { Button } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
-import { toast } from "../ui/toast.js";
+import { offerReload } from "../ui/lazy.js";
 
 /** @import {Attributes} from "../core/access.js" */
 /** @import {DialogProps, Target} from "./target.js" */
@@ -118,7 +118,7 @@ function ActionButton({ action: { label, icon, verb, subresource, alsoNeeds, lin
         (Content) =>
           location.pathname === pathname && openDialog((close) => html`<${Content} ...${target} onClose=${close} />`),
       )
-      .catch((error) => toast(error.message, "bad"))
+      .catch(offerReload)
       .finally(() => setLoading(false));
   };
   return html`<${Button} icon=${icon} small=${small} title=${title} disabled=${!allowed.every(Boolean)}

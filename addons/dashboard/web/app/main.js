@@ -3,12 +3,10 @@ import { currentLocation, startRouter } from "../core/router.js";
 import { login, startSession } from "../core/session.js";
 import { useStore } from "../core/store.js";
 import { html, render } from "../core/view.js";
-import { Lazy } from "../ui/lazy.js";
 import { Failed, Loading } from "../ui/states.js";
 import { Frame } from "./frame.js";
+import { Login } from "./login.js";
 import { loaderOf } from "./views.js";
-
-const loadLogin = () => import("./login.js").then((m) => m.Login);
 
 function App() {
   const state = useStore(login);
@@ -16,7 +14,7 @@ function App() {
   return html`<main class="entrance">
     ${state.phase === "starting" && html`<${Loading} label="Connecting…" />`}
     ${state.phase === "failed" && html`<${Failed} error=${state.error}><p>Retrying…</p><//>`}
-    ${state.phase === "out" && html`<${Lazy} load=${loadLogin} mode=${state.mode} reason=${state.reason} />`}
+    ${state.phase === "out" && html`<${Login} mode=${state.mode} reason=${state.reason} />`}
   </main>`;
 }
 

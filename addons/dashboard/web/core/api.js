@@ -19,6 +19,9 @@ import { useCallback, useEffect, useState } from "./view.js";
  * @property {(warning: string) => void} [onWarning]
  */
 
+const NO_RESPONSE = "The dashboard's server does not respond.";
+const OUTCOME_UNKNOWN = "The change may or may not have been made; check before you try again.";
+
 /** Secret of the session; null before login and once the gateway has rejected it. */
 export const secret = createStore(/** @type {string | null} */ (null));
 
@@ -47,12 +50,17 @@ export async function request(path, options = {}) {
     const usual = method === "PATCH" ? "application/merge-patch+json" : "application/json";
     headers.set("Content-Type", options.contentType ?? usual);
   }
+  const writes = method !== "GET" && path.startsWith("/k8s/") && !options.query?.dryRun;
   /** @type {(error: unknown) => never} */
   const unreachable = (error) => {
-    throw signal?.aborted ? error : new ApiError({ message: "The dashboard's server does not respond." });
+    throw signal?.aborted
+      ? error
+      : new ApiError({ message: writes ? `${NO_RESPONSE} ${OUTCOME_UNKNOWN}` : NO_RESPONSE });
   };
   const sent = { method, headers, signal, body: typeof body === "string" ? body : JSON.stringify(body) };
-  const response = await fetch(withQuery(path, options.query), sent).catch(unreachable);
+  const send = () => fetch(withQuery(path, options.query), sent);
+  // Chromium aborts its requests when the machine's addresses change, as with a VPN or a new container.
+  const response = await (method === "GET" ? send().catch(send) : send()).catch(unreachable);
   const text = await response.text().catch(unreachable);
   for (const [, warning = ""] of (response.headers.get("Warning") ?? "").matchAll(/299 \S+ "((?:[^"\\]|\\.)*)"/g)) {
     options.onWarning?.(warning.replace(/\\(.)/g, "$1"));

@@ -69,6 +69,7 @@ async function resume(token) {
     // put the user into another account.
     if (token && mode === "local") {
       await exchange(token).catch((error) => {
+        if (error.code === 0) throw error;
         reason = error.message;
       });
     }
