@@ -1,7 +1,7 @@
 """The buttons of an object, and their effects in the cluster."""
 
 from harness import DashboardTest, slow
-from manifests import container, definition, manifest, rule, workload
+from manifests import RBAC, container, definition, manifest, rule, workload
 from playwright.sync_api import expect
 
 
@@ -10,6 +10,18 @@ class ActionTest(DashboardTest):
         self.open(self.url(one), **options)
         self.button(action).click()
         expect(self.dialog).to_be_visible()
+
+    def lose_the_response(self, action):
+        def lose(route):
+            if route.request.method == "GET":
+                return route.continue_()
+            route.fetch()
+            return route.abort()
+
+        self.page.route("**/deployments/*", lose)
+        self.button(action, self.dialog).click()
+        expect(self.dialog).to_contain_text("may or may not have been made")
+        self.page.unroute("**/deployments/*")
 
 
 class Scale(ActionTest):
@@ -37,6 +49,19 @@ class Scale(ActionTest):
         self.create(manifest("autoscaling/v2", "HorizontalPodAutoscaler", "auto", spec=spec))
         self.begin("Scale", self.create(workload("web", replicas=0)))
         expect(self.dialog).to_contain_text("HorizontalPodAutoscaler auto manages")
+
+    @slow
+    def test_scaling_up_does_not_turn_into_scaling_down(self):
+        web = self.create(workload("web", nodeSelector={"no": "node"}))
+        self.begin("Scale", web)
+        expect(self.dialog).to_contain_text("Currently 1 replica")
+        self.dialog.get_by_label("Replicas").fill("2")
+        self.patch(web, {"spec": {"replicas": 4}})
+        self.button("Scale", self.dialog).click()
+        expect(self.dialog).to_contain_text("scaled to 4 meanwhile")
+        self.assertEqual(self.get(web)["spec"]["replicas"], 4)
+        self.confirm("Scale")
+        self.assertEqual(self.get(web)["spec"]["replicas"], 2)
 
 
 class Rollout(ActionTest):
@@ -92,6 +117,18 @@ class Rollout(ActionTest):
         expect(self.dialog).to_contain_text("has changed meanwhile")
         self.assertEqual(self.get(web)["spec"], third["spec"])
 
+    @slow
+    def test_another_attempt_after_a_lost_response_starts_no_second_rollout(self):
+        web = self.create(workload("web", replicas=0))
+        for action in ["Restart", "Roll back"]:
+            before = self.until_ready(web)["spec"]
+            self.begin(action, web)
+            self.lose_the_response(action)
+            after = self.get(web)["spec"]
+            self.assertNotEqual(after, before)
+            self.confirm(action)
+            self.assertEqual(self.get(web)["spec"], after)
+
 
 class Delete(ActionTest):
     def test_the_dependents_are_named_and_go_only_after_confirmation(self):
@@ -127,6 +164,44 @@ class Delete(ActionTest):
         self.page.keyboard.type(f"{self.namespace}\n")
         self.until("the namespace is gone", lambda: not self.get(namespace))
 
+    @slow
+    def test_a_stateful_set_that_deletes_its_claims_needs_its_name_typed(self):
+        database = workload("db", kind="StatefulSet", replicas=0)
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        database["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+        database["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenDeleted": "Delete"}
+        self.begin("Delete", self.create(database))
+        expect(self.dialog).to_contain_text("PersistentVolumeClaims are deleted too")
+        expect(self.button("Delete", self.dialog)).to_be_disabled()
+        self.page.keyboard.type("db\n")
+        self.until("it is gone", lambda: not self.get(database))
+
+    @slow
+    def test_a_custom_kind_is_not_taken_for_the_built_in_of_its_name(self):
+        group = f"{self.namespace}.test"
+        kind = {**definition(group), "metadata": {"name": f"deployments.{group}"}}
+        kind["spec"]["names"] = {"kind": "Deployment", "plural": "deployments"}
+        built_in = self.create(workload("web", replicas=0))
+        custom = self.create(kind, manifest(f"{group}/v1", "Deployment", "web"))
+        self.begin("Delete", custom)
+        expect(self.dialog).to_contain_text(f"Delete Deployment.{group} web")
+        self.screenshot("delete-custom")
+        self.confirm("Delete")
+        self.assertEqual([bool(self.get(one)) for one in (custom, built_in)], [False, True])
+
+    @slow
+    def test_a_name_with_the_characters_of_a_url_means_only_its_object(self):
+        name = "a?b#c:d, e=ü+&"
+        self.create(*(manifest(f"{RBAC}/v1", "Role", one) for one in ("a", name)))
+        page = self.open(f"/resources/roles?namespace={self.namespace}")
+        page.get_by_role("link", name=name).click()
+        page.get_by_role("tab", name="History").click()
+        page.reload()
+        expect(page.locator(".history-text")).to_contain_text(name)
+        self.button("Delete").click()
+        self.confirm("Delete")
+        self.assertEqual(self.kubectl("get", "roles", "--output=name").strip(), f"role.{RBAC}/a")
+
 
 @slow
 class Guards(ActionTest):
@@ -141,6 +216,15 @@ class Guards(ActionTest):
                 self.button(action, self.dialog).click()
                 expect(self.dialog).to_contain_text("was deleted and created again")
                 self.assertEqual(self.get(new)["spec"], new["spec"])
+
+    def test_the_second_half_of_a_double_click_confirms_nothing(self):
+        web = self.create(workload("web", replicas=0))
+        self.begin("Restart", web)
+        self.button("Restart", self.dialog).hover()
+        self.page.mouse.down(click_count=2)
+        self.page.mouse.up(click_count=2)
+        self.confirm("Cancel")
+        self.assertEqual(self.get(web)["spec"], web["spec"])
 
     def test_buttons_follow_rbac(self):
         web = self.create(workload("web", replicas=0))

@@ -9,7 +9,7 @@ import { controllerOf } from "./target.js";
 /** @import {Target} from "./target.js" */
 /**
  * @typedef {object} Rule
- * @property {boolean} [grave] The user must type the name.
+ * @property {(object: KubeObject) => boolean} [grave] Whether the user must type the name.
  * @property {string[]} [owns] Kinds that the garbage collector deletes with it, owners first.
  * @property {(object: KubeObject) => string[]} [contains] Kinds whose objects all go with it.
  * @property {(object: KubeObject) => string | Promise<string>} [note]
@@ -29,9 +29,10 @@ export const RULES = {
   "cronjobs.batch": { owns: ["jobs.batch", "pods"] },
   "statefulsets.apps": {
     owns: ["pods"],
-    note: ({ spec }) => {
-      const deleted = spec.persistentVolumeClaimRetentionPolicy?.whenDeleted === "Delete";
-      return spec.volumeClaimTemplates ? `Its PersistentVolumeClaims are ${deleted ? "deleted too" : "kept"}.` : "";
+    grave: deletesClaims,
+    note: (object) => {
+      const fate = deletesClaims(object) ? "deleted too, unless you keep its dependents" : "kept";
+      return object.spec.volumeClaimTemplates ? `Its PersistentVolumeClaims are ${fate}.` : "";
     },
   },
   pods: {
@@ -41,9 +42,9 @@ export const RULES = {
         : "Its containers stop whatever a disruption budget says, and its logs and ephemeral volumes are lost.",
   },
   services: { note: () => "Its addresses and its DNS name are released. Its Pods keep running." },
-  nodes: { grave: true, note: () => "Its Pods are deleted whatever a disruption budget says. Drain it first." },
+  nodes: { grave: () => true, note: () => "Its Pods are deleted whatever a disruption budget says. Drain it first." },
   namespaces: {
-    grave: true,
+    grave: () => true,
     note: () => "Everything in the namespace is deleted, of all kinds.",
     contains: () => [
       "deployments.apps",
@@ -55,13 +56,13 @@ export const RULES = {
     ],
   },
   "customresourcedefinitions.apiextensions.k8s.io": {
-    grave: true,
+    grave: () => true,
     note: ({ spec }) => `Every ${spec.names.kind} in the cluster is deleted.`,
     contains: ({ metadata }) => [metadata.name],
   },
-  persistentvolumes: { grave: true, note: reclaiming },
+  persistentvolumes: { grave: () => true, note: reclaiming },
   persistentvolumeclaims: {
-    grave: true,
+    grave: () => true,
     note: ({ spec: { volumeName } }) =>
       volumeName &&
       lookUp(`/api/v1/persistentvolumes/${encodeURIComponent(volumeName)}`).then(
@@ -93,6 +94,11 @@ export async function consequencesOf(target) {
 /** @type {typeof k8s} */
 function lookUp(path, options) {
   return k8s(path, { ...options, signal: AbortSignal.timeout(LOOKUP_TIMEOUT_MS) });
+}
+
+/** @param {KubeObject} statefulSet */
+function deletesClaims({ spec }) {
+  return spec.volumeClaimTemplates?.length > 0 && spec.persistentVolumeClaimRetentionPolicy?.whenDeleted === "Delete";
 }
 
 /** @param {KubeObject} volume */

@@ -10,7 +10,8 @@ import { pathOf } from "./target.js";
 /** @param {import("./target.js").DialogProps} props */
 export function Delete(props) {
   const { name, uid, deletionTimestamp } = props.object.metadata;
-  const { grave, owns } = RULES[props.kind.id] ?? {};
+  const rule = RULES[props.kind.id];
+  const grave = rule?.grave?.(props.object);
   const { data, error } = useLoaded(() => consequencesOf(props));
   const [orphan, setOrphan] = useState(false);
   const [typed, setTyped] = useState("");
@@ -32,7 +33,7 @@ export function Delete(props) {
       title=${orphan ? "Kept" : "Deleted with it"}>${dependents}<//>`
     }
     ${
-      owns &&
+      rule?.owns &&
       !deletionTimestamp &&
       html`<${Checkbox} label="Keep its dependents (--cascade=orphan)"
       checked=${orphan} onChange=${setOrphan} />`

@@ -112,7 +112,10 @@ function rollBack(target, shown, { template, annotations }) {
   return retryOnConflict(async () => {
     const latest = await exact(pathOf(target));
     const { metadata, spec } = latest;
-    if (metadata.uid !== target.object.metadata.uid || spec.paused || !equal(stateOf(latest), stateOf(shown))) {
+    const replaced = metadata.uid !== target.object.metadata.uid;
+    // kubectl skips this case too. An earlier attempt may have lost only its response.
+    if (!replaced && equal(spec.template, template)) return;
+    if (replaced || spec.paused || !equal(stateOf(latest), stateOf(shown))) {
       throw new Error(`${nameOf(target)} has changed meanwhile and was not rolled back. Open this dialog again.`);
     }
     const body = [

@@ -1,6 +1,6 @@
 // The object of an action. Every write names its UID, so that it cannot hit a successor of the same name.
 import { k8s } from "../core/api.js";
-import { apiPath } from "../core/kinds.js";
+import { apiPath, isBuiltIn } from "../core/kinds.js";
 import { toast } from "../ui/toast.js";
 
 /** @import {KubeObject, Options} from "../core/api.js" */
@@ -24,18 +24,20 @@ export function pathOf({ kind, object }, subresource) {
   return apiPath(kind, object.metadata.namespace, object.metadata.name, subresource);
 }
 
-/** @param {Target} target */
+/**
+ * A custom kind has its group, since it may be called Service or Node too.
+ * @param {Target} target
+ */
 export function nameOf({ kind, object }) {
-  return `${kind.kind} ${object.metadata.name}`;
+  return `${kind.kind}${isBuiltIn(kind) ? "" : `.${kind.group}`} ${object.metadata.name}`;
 }
 
 /**
  * @param {Target} target
  * @param {object} spec
- * @param {string} [subresource]
  */
-export function patchSpec(target, spec, subresource) {
-  return k8s(pathOf(target, subresource), { ...PATCH, body: { metadata: { uid: target.object.metadata.uid }, spec } });
+export function patchSpec(target, spec) {
+  return k8s(pathOf(target), { ...PATCH, body: { metadata: { uid: target.object.metadata.uid }, spec } });
 }
 
 /**

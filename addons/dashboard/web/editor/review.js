@@ -43,10 +43,7 @@ export function Review(props) {
 function Conflict({ edit, outcome, revealed, busy, onClose, write }) {
   const [conflict, ...others] = outcome.conflicts;
   /** @param {"mine" | "theirs"} keep */
-  const decide = (keep) => (/** @type {MouseEvent} */ event) => {
-    // The second half of a double click would decide the next conflict unseen.
-    if (event.detail <= 1) write({ ...edit, decisions: [...edit.decisions, { ...conflict, keep }] });
-  };
+  const decide = (keep) => () => write({ ...edit, decisions: [...edit.decisions, { ...conflict, keep }] });
   /** @param {unknown} value */
   const show = (value) => {
     if (value === undefined) return "(removed)";

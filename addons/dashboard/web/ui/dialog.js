@@ -25,7 +25,10 @@ export function Modal({ label, onClose, children, ...rest }) {
     event.preventDefault();
     onClose();
   };
-  return html`<dialog ref=${element} aria-label=${label} onCancel=${cancel} ...${rest}>${children}</dialog>`;
+  // A second Escape closes the element even if its owner is busy and keeps it.
+  const reopen = () => element.current?.showModal();
+  return html`<dialog ref=${element} aria-label=${label} onCancel=${cancel} onClose=${reopen}
+    ...${rest}>${children}</dialog>`;
 }
 
 /**
@@ -42,10 +45,20 @@ export function Dialog({ title, onClose, wide, footer, onSubmit, children }) {
     <form onSubmit=${submit}>
       <h2>${title}</h2>
       <div class="dialog-body">${children}</div>
-      ${footer && html`<footer class="row">${footer}</footer>`}
+      ${footer && html`<footer class="row" onClickCapture=${ignoreRepeat}>${footer}</footer>`}
       <${Button} class="dialog-dismiss" small variant="ghost" icon="x" label="Dismiss" onClick=${onClose} />
     </form>
   <//>`;
+}
+
+/**
+ * The second half of a double click would answer, unseen, the question that the first has brought up.
+ * @param {MouseEvent} event
+ */
+function ignoreRepeat(event) {
+  if (event.detail <= 1) return;
+  event.preventDefault();
+  event.stopPropagation();
 }
 
 /**
