@@ -4,7 +4,6 @@ mod connection;
 mod pending;
 
 use anyhow::{Context, Result};
-use client::Client;
 use std::path::PathBuf;
 
 use crate::terminal::Output;
@@ -37,7 +36,7 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let (context, config) =
         user_kubeconfig::open(args.kubeconfig.as_deref(), args.data_dir.as_deref()).await?;
     let client =
-        Client::remote(config).with_context(|| format!("kubeconfig {}", context.file.display()))?;
+        config.client().with_context(|| format!("kubeconfig {}", context.file.display()))?;
     let namespace = args.namespace.or(context.namespace);
     let namespace = namespace.as_deref().unwrap_or("default");
     match &args.connection {

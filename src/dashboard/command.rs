@@ -92,12 +92,15 @@ async fn config(args: &Args) -> Result<dashboard::Config> {
         let own = in_cluster_config().context("--in-cluster")?;
         let servers = vec![own.servers[0].clone(); SERVICE_CONNECTIONS];
         let masters = client::Config { servers, token_file: None, ..own };
-        return Ok(addon_config(masters, "trireme".into()));
+        return Ok(addon_config(masters.into(), "trireme".into()));
     }
     let files =
         user_kubeconfig::locate(args.kubeconfig.as_deref(), args.data_dir.as_deref()).await?;
     if args.token_login {
         let context = UserContext::load(&files, args.context.as_deref())?;
+        context.check_route()?;
+        let server = &context.servers[0];
+        ensure!(server.scheme() == "https", "--token-login sends no tokens without TLS: {server}");
         return Ok(addon_config(context.config(Credential::default()), context.name));
     }
     local_config(files, args.context.as_deref()).await

@@ -23,9 +23,9 @@ pub(super) async fn local_config(files: Vec<PathBuf>, context: Option<&str>) -> 
 }
 
 /// Configuration for users with tokens.
-pub(super) fn addon_config(masters: client::Config, cluster: String) -> Config {
+pub(super) fn addon_config(masters: client::UserConfig, cluster: String) -> Config {
     Config {
-        access: Access::Addon { masters },
+        access: Access::Addon { masters: Box::new(masters) },
         cluster,
         web_dir: None,
         open_drill_cluster: open_in_addon,

@@ -11,7 +11,7 @@ use std::{path::PathBuf, time::Duration};
 use stdx::FailureLog;
 use tokio::{sync::Mutex, time::Instant};
 
-use crate::user_kubeconfig::UserContext;
+use crate::user_kubeconfig::{UserContext, exec_plugin::Credential};
 
 /// Minimum time between two reads of the files, and between two runs of a plugin.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -26,20 +26,25 @@ pub(super) struct ContextCredentials {
 struct State {
     files: Vec<PathBuf>,
     context: UserContext,
-    config: Result<Arc<client::Config>, String>,
+    config: Result<Arc<client::UserConfig>, String>,
     expires: Option<jiff::Timestamp>,
     next_check: Instant,
     failures: FailureLog,
 }
 
+/// Ignoring a field would mean other rights, or another route, than the user has asked for.
+async fn credential(context: &UserContext, may_prompt: bool) -> Result<Credential> {
+    context.check_rights().and(context.check_route())?;
+    context.credential(may_prompt).await
+}
+
 impl ContextCredentials {
     pub(super) async fn new(files: Vec<PathBuf>, context: UserContext) -> Result<Self> {
-        let credential = context.credential(true).await?;
+        let credential = credential(&context, true).await?;
         let expires = credential.expires;
         let config = context.config(credential);
         // Reports an unusable certificate or URL at the start; it connects to no master.
-        client::Client::remote(config.clone())
-            .with_context(|| format!("kubeconfig {}", context.file.display()))?;
+        config.client().with_context(|| format!("kubeconfig {}", context.file.display()))?;
         let failures = FailureLog::new("reloading the kubeconfig");
         let state = State {
             files,
@@ -54,7 +59,7 @@ impl ContextCredentials {
 }
 
 impl dashboard::Credentials for ContextCredentials {
-    fn current(&self) -> BoxFuture<'_, Result<Arc<client::Config>, client::Error>> {
+    fn current(&self) -> BoxFuture<'_, Result<Arc<client::UserConfig>, client::Error>> {
         Box::pin(async {
             let mut state = self.state.clone().lock_owned().await;
             if Instant::now() < state.next_check {
@@ -92,12 +97,13 @@ impl State {
                 && (is_rejected || is_expiring || self.config.is_err()))
         {
             let credential =
-                self.context.credential(false).await.map_err(|error| format!("{error:#}"));
+                credential(&self.context, false).await.map_err(|error| format!("{error:#}"));
             self.expires = credential.as_ref().ok().and_then(|credential| credential.expires);
             self.config = credential.map(|credential| Arc::new(self.context.config(credential)));
         }
+        let has_plugin_failed = self.config.is_err() && self.context.plugin.is_some();
         self.next_check =
-            Instant::now() + if self.config.is_ok() { CHECK_INTERVAL } else { FAILED_PLUGIN_DELAY };
+            Instant::now() + if has_plugin_failed { FAILED_PLUGIN_DELAY } else { CHECK_INTERVAL };
     }
 
     /// Returns whether the context has changed.

@@ -1,7 +1,7 @@
 //! Opens the cluster of a drill that is started in the dashboard, which has only a user's credentials.
 
 use anyhow::{Context, Result, ensure};
-use client::{Client, Config};
+use client::{Client, Config, UserConfig};
 use dashboard::DrillCluster;
 use drill::faults::installed::InstalledCluster;
 use drill::{Api, target::Target};
@@ -17,16 +17,22 @@ const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/name
 
 type Opening = BoxFuture<'static, Result<DrillCluster, String>>;
 
-pub(crate) fn open_on_machine(config: Config) -> Opening {
+pub(crate) fn open_on_machine(config: UserConfig) -> Opening {
     Box::pin(async { open(config, false).await.map_err(|error| format!("{error:#}")) })
 }
 
-pub(crate) fn open_in_addon(config: Config) -> Opening {
+pub(crate) fn open_in_addon(config: UserConfig) -> Opening {
     let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
     Box::pin(async move { open(config, is_in_pod).await.map_err(|error| format!("{error:#}")) })
 }
 
-async fn open(config: Config, is_in_pod: bool) -> Result<DrillCluster> {
+async fn open(config: UserConfig, is_in_pod: bool) -> Result<DrillCluster> {
+    // A drill connects to each master at its own address.
+    ensure!(
+        config.server_name.is_none() && !config.base.tls.ca_pem()?.is_empty(),
+        "drills need a kubeconfig with a certificate-authority, and without tls-server-name"
+    );
+    let config = config.base;
     let client = Client::remote(config.clone())?;
     let (dev_dir, settings) = (dev_dir(&client).await?, stored::read(&client).await?);
     let mut note = None;

@@ -29,7 +29,7 @@ pub(crate) struct Sources {
     pub kubeconfig: PathBuf,
     /// Namespace of the context.
     pub namespace: Option<String>,
-    config: client::Config,
+    config: client::UserConfig,
     pub client: Client,
     pub catalog: Catalog,
     /// The uid of `kube-system`, by which Kubernetes tools tell clusters apart; absent if the user may not read it.
@@ -41,8 +41,8 @@ impl Sources {
         let (context, config) =
             user_kubeconfig::open(flags.kubeconfig.as_deref(), flags.data_dir.as_deref()).await?;
         let (kubeconfig, namespace) = (context.file, context.namespace);
-        let client = Client::remote(config.clone())
-            .with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
+        let client =
+            config.client().with_context(|| format!("kubeconfig {}", kubeconfig.display()))?;
         let catalog = Catalog::discover(&client).await.context("reading the cluster's kinds")?;
         let system =
             client.request(http::Method::GET, "/api/v1/namespaces/kube-system", None).await;
@@ -58,9 +58,7 @@ impl Sources {
 
     pub(crate) async fn timeline(&self) -> Result<Timeline> {
         let config = &self.config;
-        let masters = config.servers.iter().map(|url| {
-            Client::remote(client::Config { servers: vec![url.clone()], ..config.clone() })
-        });
+        let masters = config.base.servers.iter().map(|url| config.client_at(url));
         Ok(Timeline::read(&masters.collect::<Result<Vec<_>, _>>()?).await?)
     }
 

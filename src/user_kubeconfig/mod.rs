@@ -8,14 +8,14 @@ mod tests;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use client::{Config, Identity, Tls};
-use serde_json::Value;
+use client::{Config, Identity, Tls, UserConfig};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use url::Url;
 
 use crate::machine::files;
-use crate::target_cluster;
+use crate::{target_cluster, terminal};
 use exec_plugin::{Credential, ExecPlugin};
 
 /// Files to merge: the dev cluster's, the given one, those in `KUBECONFIG`, a master's own, or `~/.kube/config`.
@@ -40,12 +40,17 @@ pub(crate) async fn locate(given: Option<&Path>, data_dir: Option<&Path>) -> Res
     }
 }
 
-/// The current context with its credentials, for a command that ends before they expire.
+/// The current context with its credentials, for a command that ends before they expire. Like the other commands,
+/// it ignores impersonation and a proxy.
 pub(crate) async fn open(
     given: Option<&Path>,
     data_dir: Option<&Path>,
-) -> Result<(UserContext, Config)> {
+) -> Result<(UserContext, UserConfig)> {
     let context = UserContext::load(&locate(given, data_dir).await?, None)?;
+    for error in [context.check_rights(), context.check_route()].into_iter().filter_map(Result::err)
+    {
+        terminal::note(format_args!("Warning: {error}, and is ignored"));
+    }
     let config = context.config(context.credential(true).await?);
     Ok((context, config))
 }
@@ -62,6 +67,9 @@ pub(crate) struct UserContext {
     ca: Vec<u8>,
     server_name: Option<String>,
     is_insecure: bool,
+    /// The user's first field that asks for impersonation.
+    impersonation: Option<&'static str>,
+    has_proxy: bool,
     credential: Credential,
 }
 
@@ -84,10 +92,24 @@ impl UserContext {
         }
     }
 
-    pub(crate) fn config(&self, Credential { token, identity, .. }: Credential) -> Config {
+    pub(crate) fn config(&self, Credential { token, identity, .. }: Credential) -> UserConfig {
         let Self { servers, ca, server_name, is_insecure, .. } = self.clone();
-        let tls = Tls::User { ca, identity, server_name, is_insecure };
-        Config { servers, tls, token, ..Config::default() }
+        let tls = Tls::Pem { ca, identity };
+        let mut config = UserConfig::from(Config { servers, tls, token, ..Config::default() });
+        (config.server_name, config.is_insecure) = (server_name, is_insecure);
+        config
+    }
+
+    /// Fails if the context asks for other rights than those of its credentials.
+    pub(crate) fn check_rights(&self) -> Result<()> {
+        let Some(field) = self.impersonation else { return Ok(()) };
+        bail!("context {:?}: impersonation ({field}) is not supported", self.name)
+    }
+
+    /// Fails if the context asks for a proxy.
+    pub(crate) fn check_route(&self) -> Result<()> {
+        ensure!(!self.has_proxy, "context {:?}: proxy-url is not supported", self.name);
+        Ok(())
     }
 
     pub(crate) fn is_same_cluster(&self, other: &Self) -> bool {
@@ -134,6 +156,12 @@ impl Entry {
             .chain(further.flatten().filter_map(Value::as_str))
             .map(parse)
             .collect()
+    }
+
+    fn impersonation(&self) -> Option<&'static str> {
+        let empty = [Value::Null, json!(""), json!([]), json!({})];
+        let fields = ["as", "as-uid", "as-groups", "as-user-extra"];
+        fields.into_iter().find(|field| !empty.contains(&self.fields[*field]))
     }
 
     fn credential(&self) -> Result<Credential> {
@@ -191,12 +219,10 @@ impl Merged {
         let user = context.text("user").map(|name| find(&self.users, "user", name)).transpose()?;
         let ca = cluster.content("certificate-authority")?.unwrap_or_default();
         let servers = self.masters(context, cluster, &ca)?;
+        let impersonation = user.and_then(Entry::impersonation);
         let anonymous = Entry::default();
         // Like kubectl, sends no credentials without TLS.
         let user = user.filter(|_| servers[0].scheme() == "https").unwrap_or(&anonymous);
-        // Ignoring these would mean other rights, or another route, than the user has asked for.
-        ensure!(user.text("as").is_none(), "impersonation (as) is not supported");
-        ensure!(cluster.text("proxy-url").is_none(), "proxy-url is not supported");
         let is_insecure = cluster.fields["insecure-skip-tls-verify"] == true;
         ensure!(
             !is_insecure || ca.is_empty(),
@@ -215,6 +241,8 @@ impl Merged {
             servers,
             ca,
             is_insecure,
+            impersonation,
+            has_proxy: cluster.text("proxy-url").is_some(),
             credential,
         })
     }
@@ -233,10 +261,13 @@ impl Merged {
                     .is_ok_and(|own| own.as_deref() == Some(ca))
             {
                 let mut urls = other.servers().unwrap_or_default();
-                urls.retain(|url| url.scheme() == "https" && !servers.contains(url));
+                urls.retain(|url| !servers.contains(url));
                 servers.extend(urls);
             }
         }
+        // Credentials go to all of them, if the first has TLS.
+        let scheme = servers[0].scheme().to_owned();
+        servers.retain(|url| url.scheme() == scheme);
         Ok(servers)
     }
 }

@@ -1,7 +1,6 @@
 //! Tests of merging, and of the choice of masters.
 
 use super::*;
-use serde_json::json;
 
 fn load(documents: &[Value]) -> Result<UserContext> {
     let dir = tempfile::tempdir()?;
@@ -50,9 +49,20 @@ fn the_first_file_with_a_name_wins() {
 }
 
 #[test]
-fn impersonation_is_refused_and_not_ignored() {
-    let error = load(&[document(&[("a", "")], json!({"as": "viewer"}))]).err().unwrap();
-    assert!(format!("{error:#}").ends_with("impersonation (as) is not supported"));
+fn credentials_go_to_no_further_master_without_tls() {
+    let mut file = document(&[("a", "")], json!({"token": "secret"}));
+    file["clusters"][0]["cluster"]["extensions"] = json!([{"name": "trireme.dev/servers", "extension": {"servers": ["http://b", "https://c"]}}]);
+    let servers = load(&[file]).unwrap().servers;
+    assert_eq!(Vec::from_iter(servers.iter().map(Url::as_str)), ["https://a/", "https://c/"]);
+}
+
+#[test]
+fn every_form_of_impersonation_is_noticed() {
+    let check = |user| load(&[document(&[("a", "")], user)]).unwrap().check_rights();
+    let error = check(json!({"as": "viewer"})).unwrap_err();
+    assert!(error.to_string().ends_with("impersonation (as) is not supported"));
+    assert!(check(json!({"as-groups": ["viewers"]})).is_err());
+    assert!(check(json!({"as": "", "as-user-extra": {}})).is_ok());
 }
 
 #[tokio::test]

@@ -114,16 +114,49 @@ class Guards(DashboardTest):
 
 
 class Kubeconfigs(DashboardTest):
-    def start(self, user=None, **cluster):
-        """Signs in with a kubeconfig of one master; the user is the administrator by default."""
+    def write(self, user=None, **cluster):
+        """Writes the test's kubeconfig, of one master; the user is the administrator by default."""
         own = self.api.kubeconfig
         file = self.directory / self.id()
         file.write_text(json.dumps({
+            "current-context": "c",
             "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
             "clusters": [{"name": "c", "cluster": own["clusters"][0]["cluster"] | cluster}],
             "users": [{"name": "u", "user": user or own["users"][0]["user"]}],
         }), encoding="utf-16")
-        return sign_in(self.start_gateway(flags=[f"--kubeconfig={file}", "--context=c"]))
+        return f"--kubeconfig={file}"
+
+    def start(self, user=None, **cluster):
+        return sign_in(self.start_gateway(flags=[self.write(user, **cluster), "--context=c"]))
+
+    def trireme(self, *arguments):
+        return subprocess.run([self.cluster.binary, *arguments], stdin=subprocess.DEVNULL, capture_output=True,
+                              text=True, check=False, timeout=self.options.timeout)
+
+    def as_viewer(self):
+        return self.api.kubeconfig["users"][0]["user"] | {"as": "viewer"}
+
+    @slow
+    def test_history_ignores_impersonation_and_a_proxy_but_the_dashboard_refuses_them(self):
+        proxy = {"proxy-url": f"https://{self.api.address}"}
+        for fields, name in ({"user": self.as_viewer()}, "impersonation (as)"), (proxy, "proxy-url"):
+            for command, code in (["history", "namespace/default"], 0), (["dashboard", "--no-open", "--port=0"], 1):
+                result = self.trireme(*command, self.write(**fields))
+                self.assertEqual(result.returncode, code, result.stderr)
+                self.assertIn(f"{name} is not supported", result.stderr)
+
+    @slow
+    def test_requests_stop_while_the_kubeconfig_asks_for_impersonation(self):
+        call = self.start()
+        self.write(self.as_viewer())
+        self.until("requests fail", lambda: "impersonation" in call("GET /k8s/api").json.get("message", ""))
+        self.write()
+        self.until("requests succeed", lambda: call("GET /k8s/api").status == 200)
+
+    @slow
+    def test_token_login_needs_a_server_with_tls(self):
+        plain = self.write(server=f"http://{self.api.address}")
+        self.assertIn("without TLS", self.trireme("dashboard", "--no-open", "--port=0", "--token-login", plain).stderr)
 
     def test_verification_can_be_skipped(self):
         without_authority = {"certificate-authority-data": None}

@@ -21,5 +21,5 @@ pub enum Access {
         namespace: Option<String>,
     },
     /// Each user logs in with a bearer token. `masters` must have no credentials.
-    Addon { masters: client::Config },
+    Addon { masters: Box<client::UserConfig> },
 }

@@ -8,7 +8,7 @@ use crate::user::User;
 use crate::websocket::{HEARTBEAT_INTERVAL, Socket};
 use api::status::Status;
 use bytes::Bytes;
-use client::{Client, Config, remote::Connection};
+use client::{UserConfig, remote::Connection};
 use futures::stream::{SplitSink, SplitStream};
 use futures::{FutureExt, SinkExt, StreamExt};
 use http::{HeaderValue, Uri, header};
@@ -77,7 +77,7 @@ async fn copy(from: &mut SplitStream<Socket>, to: &mut SplitSink<Socket, Message
 async fn connect(user: &User, target: &Uri) -> Result<Socket, Status> {
     let config = user.config().await?;
     let attempts: Vec<_> =
-        config.servers.iter().map(|url| if_ready(&config, url).boxed()).collect();
+        config.base.servers.iter().map(|url| if_ready(&config, url).boxed()).collect();
     let (server, connection) = futures::future::select_ok(attempts).await.map_err(status_of)?.0;
     let base = server[Position::BeforeHost..Position::AfterPath].trim_end_matches('/');
     let mut request = format!("ws://{base}{target}").into_client_request().map_err(refusal)?;
@@ -91,12 +91,11 @@ async fn connect(user: &User, target: &Uri) -> Result<Socket, Status> {
 }
 
 async fn if_ready(
-    config: &Config,
+    config: &UserConfig,
     server: &Url,
 ) -> Result<(Url, Box<dyn Connection>), client::Error> {
-    if config.servers.len() > 1 {
-        let master = Client::remote(Config { servers: vec![server.clone()], ..config.clone() })?;
-        match master.text("/readyz").await {
+    if config.base.servers.len() > 1 {
+        match config.client_at(server)?.text("/readyz").await {
             Err(error) if error.retryable() => return Err(error),
             _ => {}
         }

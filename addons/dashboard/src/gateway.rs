@@ -45,7 +45,7 @@ impl Gateway {
                 namespace,
                 sessions: Mutex::default(),
             },
-            Access::Addon { masters } => Logins::Addon(Box::new(TokenLogins::new(masters))),
+            Access::Addon { masters } => Logins::Addon(Box::new(TokenLogins::new(*masters))),
         };
         Self {
             assets: Assets::new(config.web_dir),

@@ -19,14 +19,14 @@ const MAX_REVIEWS: usize = 16;
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct TokenLogins {
-    masters: client::Config,
+    masters: client::UserConfig,
     /// Users with the time of their last request.
     users: Mutex<HashMap<Key, (User, Instant)>>,
     reviews: Semaphore,
 }
 
 impl TokenLogins {
-    pub(crate) fn new(masters: client::Config) -> Self {
+    pub(crate) fn new(masters: client::UserConfig) -> Self {
         Self { masters, users: Mutex::default(), reviews: Semaphore::new(MAX_REVIEWS) }
     }
 
@@ -46,7 +46,8 @@ impl TokenLogins {
             return Err(unauthorized("a token is one word of ASCII characters, at most 16 KiB"));
         }
         let _turn = self.reviews.acquire().await;
-        let config = client::Config { token: Some(token.into()), ..self.masters.clone() };
+        let mut config = self.masters.clone();
+        config.base.token = Some(token.into());
         let user = User::new(Arc::new(Arc::new(config)));
         match user.review(REVIEW_TIMEOUT).await {
             Ok(profile) if profile.username != "system:anonymous" => {}

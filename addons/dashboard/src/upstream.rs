@@ -14,7 +14,7 @@ pub(crate) const USER_AGENT: &str = concat!("trireme-dashboard/", env!("CARGO_PK
 
 pub(crate) struct Upstream {
     credentials: Arc<dyn Credentials>,
-    connected: Mutex<Option<(Arc<client::Config>, Client)>>,
+    connected: Mutex<Option<(Arc<client::UserConfig>, Client)>>,
     failures: Mutex<FailureLog>,
 }
 
@@ -32,7 +32,7 @@ impl Upstream {
         {
             return Ok(client.clone());
         }
-        let client = Client::remote((*config).clone())?.with_user_agent(USER_AGENT);
+        let client = config.client()?.with_user_agent(USER_AGENT);
         *connected = Some((config, client.clone()));
         Ok(client)
     }
@@ -122,8 +122,8 @@ mod tests {
         let servers = vec![format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()];
         let received = Arc::new(AtomicUsize::new(0));
         tokio::spawn(serve(listener, received.clone()));
-        let upstream =
-            Upstream::new(Arc::new(Arc::new(client::Config { servers, ..Default::default() })));
+        let config = client::Config { servers, ..Default::default() };
+        let upstream = Upstream::new(Arc::new(Arc::new(client::UserConfig::from(config))));
         let result = upstream
             .send(Request::builder().method(method).uri(path).body(Bytes::new()).unwrap())
             .await;

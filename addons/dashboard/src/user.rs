@@ -39,9 +39,10 @@ impl User {
     }
 
     /// Masters and current credentials, for connections to a certain master.
-    pub(crate) async fn config(&self) -> Result<client::Config, Status> {
-        let config = self.credentials.current().await.map_err(status_of)?;
-        Ok(client::Config { user_agent: USER_AGENT.into(), ..(*config).clone() })
+    pub(crate) async fn config(&self) -> Result<client::UserConfig, Status> {
+        let mut config = (*self.credentials.current().await.map_err(status_of)?).clone();
+        config.base.user_agent = USER_AGENT.into();
+        Ok(config)
     }
 
     /// Empty if no master has ever responded.

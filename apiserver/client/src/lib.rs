@@ -38,5 +38,5 @@ pub use informer::{Change, Informer, Informers, Selection};
 pub use json::Json;
 pub use kind::{Kind, Partial, Resource};
 pub use options::{DeleteOptions, List, ListOptions, Patch, Propagation};
-pub use remote::{Config, Identity, Tls};
+pub use remote::{Config, Identity, Tls, UserConfig};
 pub use transport::{FENCE, SESSION, Transport};

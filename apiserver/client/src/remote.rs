@@ -16,12 +16,15 @@ mod probe;
 mod read_to_end;
 mod server;
 mod token;
+mod user_config;
 
 pub use connect::Connection;
+pub use user_config::UserConfig;
 
 use crate::{Error, Transport};
 use async_trait::async_trait;
 use bytes::Bytes;
+use connect::Connector;
 use http::{Method, Request, Response, StatusCode, header};
 use masters::Masters;
 use server::{Failure, Server};
@@ -82,17 +85,6 @@ impl Config {
             ..Self::default()
         })
     }
-
-    /// `Authorization` header of requests.
-    pub fn authorization(&self) -> Result<Option<http::HeaderValue>, Error> {
-        Token::new(self.token.clone(), self.token_file.clone()).header()
-    }
-
-    /// Opens a connection for HTTP/1.1 to one master, as WebSockets need it.
-    pub async fn connect(&self, server: &Url) -> Result<Box<dyn Connection>, Error> {
-        let connector = connect::Connector::new(self.tls.clone())?;
-        connector.connect_http1(server).await.map_err(|cause| Error::Unreachable(Some(cause)))
-    }
 }
 
 /// Extension of a request that is not repeated if it may have been executed, whatever its method. A `429` is final too.
@@ -113,9 +105,6 @@ pub enum Tls {
     Pem { ca: Vec<u8>, identity: Option<Identity> },
     /// Trusts any server: only for data that is verified in another way.
     Unverified,
-    /// PEM in memory with kubectl's rules: the system's authorities if `ca` is empty, `tls-server-name`, and
-    /// `insecure-skip-tls-verify`.
-    User { ca: Vec<u8>, identity: Option<Identity>, server_name: Option<String>, is_insecure: bool },
 }
 
 impl Tls {
@@ -124,7 +113,7 @@ impl Tls {
         match self {
             Self::Files(files) => Ok(file(files.ca.as_ref())?.unwrap_or_default()),
             Self::Kubeconfig(path) => crate::kubeconfig::load(path)?.tls.ca_pem(),
-            Self::Pem { ca, .. } | Self::User { ca, .. } => Ok(ca.clone()),
+            Self::Pem { ca, .. } => Ok(ca.clone()),
             Self::Unverified => Ok(Vec::new()),
         }
     }
@@ -134,7 +123,7 @@ impl Tls {
         match self {
             Self::Files(files) => Ok(file(files.cert.as_ref())?.zip(file(files.key.as_ref())?)),
             Self::Kubeconfig(path) => crate::kubeconfig::load(path)?.tls.identity_pem(),
-            Self::Pem { identity, .. } | Self::User { identity, .. } => Ok(identity.clone()),
+            Self::Pem { identity, .. } => Ok(identity.clone()),
             Self::Unverified => Ok(None),
         }
     }
@@ -169,13 +158,18 @@ struct Shared {
 impl Remote {
     /// Connects on the first request.
     pub(crate) fn new(config: Config) -> Result<Self, Error> {
+        let connector = Connector::new(config.tls.clone())?;
+        Self::with(config, connector)
+    }
+
+    fn with(config: Config, connector: Connector) -> Result<Self, Error> {
         let Config { servers, tls, token, token_file, user_agent: _ } = config;
         if servers.is_empty() {
             return Err(Error::Config("the configuration names no master".into()));
         }
         // Spreads clients over the masters.
         let first = rand::random_range(0..servers.len());
-        let masters = Masters::new(servers, tls)?;
+        let masters = Masters::new(servers, &tls, connector)?;
         let shared = Arc::new(Shared {
             masters,
             current: AtomicUsize::new(first),

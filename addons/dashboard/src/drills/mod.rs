@@ -44,7 +44,8 @@ pub struct DrillCluster {
 }
 
 /// Opens the cluster of a user's credentials; the error tells the user what to do instead.
-pub type OpenDrillCluster = fn(client::Config) -> BoxFuture<'static, Result<DrillCluster, String>>;
+pub type OpenDrillCluster =
+    fn(client::UserConfig) -> BoxFuture<'static, Result<DrillCluster, String>>;
 
 pub(crate) struct Drills {
     open: OpenDrillCluster,

@@ -1,7 +1,7 @@
 //! Polls the status of the masters.
 
 use api::status::Status;
-use client::{Client, Config, Error};
+use client::{Client, Error};
 use futures::{FutureExt, future::select_ok};
 use serde_json::Value;
 use std::time::Duration;
@@ -48,11 +48,10 @@ async fn ask(client: &Client) -> Result<Value, Error> {
 
 /// The report of any of the user's servers that sees a quorum.
 async fn of_majority(user: &User) -> Option<Value> {
-    let config = user.config().await.ok().filter(|config| config.servers.len() > 1)?;
+    let config = user.config().await.ok().filter(|config| config.base.servers.len() > 1)?;
     let mut requests = Vec::new();
-    for url in &config.servers {
-        let client =
-            Client::remote(Config { servers: vec![url.clone()], ..config.clone() }).ok()?;
+    for url in &config.base.servers {
+        let client = config.client_at(url).ok()?;
         let request =
             async move { ask(&client).await.ok().filter(|one| !lacks_quorum(one)).ok_or(()) };
         requests.push(request.boxed());

@@ -48,12 +48,19 @@ pub(super) struct Connector {
 impl Connector {
     /// Fails if the settings can't be loaded.
     pub(super) fn new(tls: Tls) -> Result<Self, Error> {
-        let server_name = match &tls {
-            Tls::User { server_name, .. } => server_name.clone(),
-            _ => None,
-        };
         let settings = Reload::new(files(&tls)?, move || load(&tls))?;
-        Ok(Self { settings, generation: Mutex::default(), server_name })
+        Ok(Self { settings, generation: Mutex::default(), server_name: None })
+    }
+
+    /// With settings that never change.
+    pub(super) fn fixed(settings: Arc<rustls::ClientConfig>) -> Result<Self, Error> {
+        let settings = Reload::new(Vec::new(), move || Ok(settings.clone()))?;
+        Ok(Self { settings, generation: Mutex::default(), server_name: None })
+    }
+
+    /// Sets the name in the masters' certificates; without one it is the host of each URL.
+    pub(super) fn expecting(self, server_name: Option<String>) -> Self {
+        Self { server_name, ..self }
     }
 
     /// Number of changes of the credential files. A connection of an older generation uses outdated
@@ -128,7 +135,7 @@ async fn tcp(url: &Url) -> Result<TcpStream, Cause> {
 /// Files that the settings are loaded from.
 fn files(tls: &Tls) -> Result<Vec<PathBuf>, Error> {
     Ok(match tls {
-        Tls::Pem { .. } | Tls::Unverified | Tls::User { .. } => Vec::new(),
+        Tls::Pem { .. } | Tls::Unverified => Vec::new(),
         Tls::Files(files) => files.files(),
         Tls::Kubeconfig(path) => kubeconfig::files(path)?,
     })
@@ -144,14 +151,6 @@ fn load(tls: &Tls) -> Result<Arc<rustls::ClientConfig>, Error> {
         Tls::Pem { ca, identity } => {
             let identity = identity.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()));
             Ok(stdx::tls::client_from_pem(ca, identity, &["h2"])?)
-        }
-        Tls::User { ca, identity, is_insecure, .. } => {
-            let identity = identity.as_ref().map(|(cert, key)| (cert.as_slice(), key.as_slice()));
-            Ok(match (*is_insecure, ca.is_empty()) {
-                (true, _) => stdx::tls::unverified::config_with(identity, &["h2"])?,
-                (false, true) => stdx::tls::client_of_system(&[], identity, &["h2"])?,
-                (false, false) => stdx::tls::client_from_pem(ca, identity, &["h2"])?,
-            })
         }
         Tls::Unverified => Ok(Arc::new(stdx::tls::unverified::config(&["h2"]))),
     }

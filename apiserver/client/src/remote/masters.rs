@@ -18,12 +18,12 @@ struct Known {
 }
 
 impl Masters {
-    pub(super) fn new(urls: Vec<Url>, tls: Tls) -> Result<Self, Error> {
-        let kubeconfig = match &tls {
+    pub(super) fn new(urls: Vec<Url>, tls: &Tls, connector: Connector) -> Result<Self, Error> {
+        let kubeconfig = match tls {
             Tls::Kubeconfig(path) => Some(path.clone()),
-            Tls::Files(_) | Tls::Pem { .. } | Tls::Unverified | Tls::User { .. } => None,
+            Tls::Files(_) | Tls::Pem { .. } | Tls::Unverified => None,
         };
-        let connector = Arc::new(Connector::new(tls)?);
+        let connector = Arc::new(connector);
         let servers = urls.into_iter().map(|url| Server::new(url, connector.clone()).map(Arc::new));
         let servers = servers.collect::<Result<_, _>>()?;
         let known = Known { generation: connector.generation(), servers };

@@ -135,7 +135,7 @@ fn tls(tls: Tls) -> Result<Arc<ClientConfig>, client::Error> {
             client_of_system(&[], Some((&read(cert)?[..], &read(key)?[..])), &[])?
         }
         Tls::Files(_) => client_of_system(&[], None, &[])?,
-        Tls::Pem { ca, identity } | Tls::User { ca, identity, .. } => {
+        Tls::Pem { ca, identity } => {
             let identity = identity.as_ref().map(|(cert, key)| (&cert[..], &key[..]));
             match ca.is_empty() {
                 true => client_of_system(&[], identity, &[])?,
