@@ -1,10 +1,13 @@
 """The versions of an object."""
 
 import base64
+import re
+from pathlib import Path
 
 from harness import DashboardTest, slow
 from manifests import manifest, rule
 from playwright.sync_api import expect
+from requests_to_gateway import sign_in
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
@@ -30,6 +33,24 @@ class History(DashboardTest):
         expect(page.locator(".history-item")).to_have_count(1)
         self.write(settings, "painter", {"data": {"color": "blue"}})
         expect(page.locator(".history-item").first).to_contain_text("data.color")
+
+    @slow
+    def test_a_large_history_is_not_held_in_memory(self):
+        count, size = 200, 500_000
+        large = self.create(manifest("v1", "ConfigMap", "large", data={"text": "x" * size}))
+        for number in range(1, count):
+            self.write(large, "counter", {"data": {"number": str(number)}})
+        gateway = self.start_gateway()
+        call, status = sign_in(gateway), Path(f"/proc/{gateway.process.pid}/status")
+
+        def peak_bytes():
+            return int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) << 10
+
+        before = peak_bytes()
+        history = call(f"GET /gateway/history?version=v1&plural=configmaps&namespace={self.namespace}&name=large").json
+        self.assertEqual(history["omitted"] + len(history["versions"]), count)
+        self.assertEqual(history["versions"][0]["differences"][0]["new"], str(count - 1))
+        self.assertLess(peak_bytes() - before, count * size)
 
     @slow
     def test_old_values_of_a_secret_are_sent_only_on_request(self):

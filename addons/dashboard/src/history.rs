@@ -1,7 +1,7 @@
 //! `GET /gateway/history`: the versions of an object that the store still has, as in `trireme history --no-backups`.
 
 use api::status::Status;
-use backup::history::{Entry, Timeline, describe, recent::Objects};
+use backup::history::{Entry, Timeline, Window, describe, recent::Objects};
 use client::Resource;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::{call::Call, failure::status_of, user::User};
 
 const MAX_VERSIONS: usize = 200;
-/// Size of a response after which no older version is added.
+/// Size of the versions in memory, and that of a response after which no older version is added.
 const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Deserialize)]
@@ -38,16 +38,19 @@ pub(crate) async fn get(user: User, call: Call) -> Result<Value, Status> {
     let resource = &Resource { group, version, plural, namespaced: !namespace.is_empty() };
     let objects =
         Objects { client: &user.client, resource, namespace: &namespace, name: Some(&name) };
-    let (versions, oldest) = objects.versions().await.map_err(status_of)?;
+    let mut window = Window::new(MAX_VERSIONS + 1, MAX_BYTES);
+    let oldest = objects.read_versions(&mut window).await.map_err(status_of)?;
     // Without permission for it, the times are those that the object records.
     let timeline = Timeline::read(std::slice::from_ref(&user.client)).await.unwrap_or_default();
-    Ok(newest(describe(versions, oldest, &timeline, secrets.as_deref() == Some("show"))))
+    let (dropped, shows_secrets) = (window.dropped(), secrets.as_deref() == Some("show"));
+    Ok(newest(describe(window.into_versions(), oldest, &timeline, shows_secrets), dropped))
 }
 
 /// The response: newest first, within the limits.
-fn newest(entries: Vec<Entry>) -> Value {
-    let (total, mut versions, mut bytes) = (entries.len(), Vec::new(), 0);
-    for entry in entries.into_iter().rev().take(MAX_VERSIONS) {
+fn newest(entries: Vec<Entry>, dropped: usize) -> Value {
+    let (total, mut versions, mut bytes) = (dropped + entries.len(), Vec::new(), 0);
+    // A version whose predecessor was dropped would look like the object's creation.
+    for entry in entries.into_iter().skip(dropped.min(1)).rev().take(MAX_VERSIONS) {
         let mut version = json!(entry);
         api::fields::remove(&mut version, "/object/metadata/managedFields");
         bytes += version.to_string().len();
@@ -66,18 +69,23 @@ mod tests {
 
     #[test]
     fn a_long_or_large_history_loses_its_oldest_versions() {
-        for (count, size, omitted) in [(3, 1, 0), (205, 1, 5), (6, MAX_BYTES / 4, 2)] {
-            let object = Some(json!({"data": "x".repeat(size)}));
-            let versions = (1..=count).map(|revision| Version {
-                revision,
-                object: object.clone(),
-                backup: None,
-            });
-            let response = newest(describe(versions.collect(), 0, &Timeline::default(), false));
+        let cases =
+            [(3, 1, 3, 0), (205, 1, 201, 5), (60, MAX_BYTES / 4, 4, 57), (5, MAX_BYTES, 2, 4)];
+        for (count, size, held, omitted) in cases {
+            let mut window = Window::new(MAX_VERSIONS + 1, MAX_BYTES);
+            for revision in 1..=count {
+                let object = Some(json!({"data": "x".repeat(size)}));
+                window.push(Version { revision, object, backup: None }, size);
+            }
+            let (dropped, versions) = (window.dropped(), window.into_versions());
+            assert_eq!(versions.len(), held);
+            let response = newest(describe(versions, 0, &Timeline::default(), false), dropped);
             assert_eq!(
                 [&response["versions"][0]["revision"], &response["omitted"]],
                 [count, omitted]
             );
+            let oldest = response["versions"].as_array().unwrap().last().unwrap();
+            assert_eq!(oldest["operation"], if omitted == 0 { "created" } else { "updated" });
         }
     }
 }

@@ -13,7 +13,9 @@ pub mod recent;
 mod tests;
 mod timeline;
 mod versions;
+mod window;
 
 pub use catalog::{Catalog, ServedKind};
 pub use timeline::Timeline;
 pub use versions::{Difference, Entry, Operation, Version, describe, differences};
+pub use window::Window;

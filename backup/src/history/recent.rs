@@ -1,7 +1,7 @@
 //! Reads the versions that the store still has, with lists at exact revisions and watches.
 
-use api::fields::{integer, list_mut, text};
-use client::{Client, Error, Kind, ListOptions, Resource};
+use api::fields::{list_mut, text};
+use client::{Client, Error, Kind, ListOptions, Resource, watch::Event};
 use http::Method;
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::catalog::Catalog;
 use super::content;
 use super::versions::Version;
+use super::window::Window;
 
 const PAGE_SIZE: u32 = 500;
 /// Number of one-second watches in which the changes of an object must arrive.
@@ -62,9 +63,16 @@ impl Objects<'_> {
 
     /// The versions of one object, and the revision from which none is missing.
     pub async fn versions(&self) -> Result<(Vec<Version>, i64), Error> {
-        match self.try_versions().await {
+        let mut all = Window::new(usize::MAX, usize::MAX);
+        let oldest = self.read_versions(&mut all).await?;
+        Ok((all.into_versions(), oldest))
+    }
+
+    /// Like [`versions`](Self::versions), but holds no more than fit into a window.
+    pub async fn read_versions(&self, versions: &mut Window) -> Result<i64, Error> {
+        match self.try_versions(versions).await {
             // The store was compacted meanwhile.
-            Err(error) if error.is_expired() => self.try_versions().await,
+            Err(error) if error.is_expired() => self.try_versions(versions).await,
             other => other,
         }
     }
@@ -83,23 +91,18 @@ impl Objects<'_> {
         Ok(oldest)
     }
 
-    async fn try_versions(&self) -> Result<(Vec<Version>, i64), Error> {
+    async fn try_versions(&self, versions: &mut Window) -> Result<i64, Error> {
         let (present, now) = self.list(None).await?;
         let oldest = self.oldest_revision(now).await?;
         let (first, _) = self.list(Some(oldest)).await?;
-        let mut versions: Vec<_> = first
-            .into_iter()
-            .map(|object| Version {
-                revision: revision_of(&object),
-                object: Some(object),
-                backup: None,
-            })
-            .collect();
+        versions.clear();
+        for object in first {
+            let (revision, bytes) = (revision_of(&object), object.to_string().len());
+            versions.push(Version { revision, object: Some(object), backup: None }, bytes);
+        }
         for _ in 0..MAX_WATCHES {
-            let changes = self
-                .changes(versions.last().map_or(oldest, |last| last.revision.max(oldest)))
-                .await?;
-            versions.extend(changes);
+            let after = versions.last().map_or(oldest, |last| last.revision.max(oldest));
+            self.changes(after, versions).await?;
             let is_complete = match (versions.last(), present.first()) {
                 (last, Some(present)) => {
                     last.is_some_and(|last| last.revision >= revision_of(present))
@@ -109,34 +112,30 @@ impl Objects<'_> {
                 }
             };
             if is_complete {
-                return Ok((versions, oldest));
+                return Ok(oldest);
             }
         }
         Err(Error::refused(504, "Timeout", "the changes of the object did not arrive in time"))
     }
 
-    async fn changes(&self, after: i64) -> Result<Vec<Version>, Error> {
+    async fn changes(&self, after: i64, versions: &mut Window) -> Result<(), Error> {
         let path = self
             .path(ListOptions { resource_version: after.to_string(), ..ListOptions::default() });
-        let events = self.client.text(&format!("{path}&watch=true&timeoutSeconds=1")).await?;
-        let version = |mut event: Value| {
-            let object = event["object"].take();
-            if event["type"] == "ERROR" {
-                let code = integer(&object, "code").and_then(|code| code.try_into().ok());
-                return Err(Error::refused(
-                    code.unwrap_or(500),
-                    text(&object, "reason"),
-                    text(&object, "message"),
-                ));
-            }
-            Ok(Version {
-                revision: revision_of(&object),
-                object: (event["type"] != "DELETED").then_some(object),
-                backup: None,
-            })
-        };
+        let mut events =
+            self.client.watch_path(format!("{path}&watch=true&timeoutSeconds=1"), None).await?;
         // A line that is cut off comes again in the next watch.
-        events.lines().map_while(|line| serde_json::from_str(line).ok()).map(version).collect()
+        while let Some(event) = events.next().await {
+            let (json, exists) = match event? {
+                Event::Added(json) | Event::Modified(json) => (json, true),
+                Event::Deleted(json) => (json, false),
+                Event::Bookmark { .. } => continue,
+            };
+            let object: Value = serde_json::from_slice(&json)
+                .map_err(|source| Error::Decode { path: path.clone(), source })?;
+            let (revision, object) = (revision_of(&object), exists.then_some(object));
+            versions.push(Version { revision, object, backup: None }, json.len());
+        }
+        Ok(())
     }
 }
 
