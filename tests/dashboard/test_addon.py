@@ -1,7 +1,9 @@
 """The dashboard as an addon, and in `trireme dev`."""
 
 import re
+import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 from following import Following
@@ -105,19 +107,46 @@ class Addon(DashboardTest):
         self.until("the conflict is logged", lambda: any(conflict.search(log.read_text()) for log in logs))
         self.assertEqual((self.get(own)["spec"], self.get(SERVICE)), (own["spec"], None))
 
+    @slow
+    def test_an_apply_at_revision_1_creates_but_never_overwrites(self):
+        """The addon's objects are created in this way."""
+        service = manifest("v1", "Service", "own", metadata={"resourceVersion": "1"}, spec={"ports": [{"port": 80}]})
+        apply = "PATCH", f"{self.path(service)}?fieldManager=test&force=true", service, "application/apply-patch+yaml"
+        self.api.request(*apply)
+        service["spec"]["selector"] = {"app": "other"}
+        self.assertRaisesRegex(AssertionError, ": 409 ", self.api.request, *apply)
+
 
 @slow
 class Dev(DashboardTest):
-    def test_a_dev_cluster_prints_a_link_and_runs_the_addon(self):
-        command = [self.cluster.binary, "dev", "--masters=1", "--nodes=1", "--api-port=0",
-                   "--node-flag=--resolv-conf=/dev/null", f"--data-dir={self.directory / 'dev'}"]
+    def start(self, binary):
+        """Starts a cluster; returns the origin and the fragment of its link."""
+        self.data_dir = Path(tempfile.mkdtemp(dir=self.directory))
+        command = [binary, "dev", "--masters=1", "--nodes=1", "--api-port=0",
+                   "--node-flag=--resolv-conf=/dev/null", f"--data-dir={self.data_dir}"]
         process = self.enterContext(
             subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True))
         self.addCleanup(process.terminate)
         link = next(filter(None, (re.search(r"(http://\S+)/(#token=\w+)", line) for line in process.stderr)))
-        page = self.new_page(link[1])
-        page.goto(f"/resources/deployments.apps?namespace=kube-system{link[2]}")
+        return link.groups()
+
+    def test_a_dev_cluster_prints_a_link_and_runs_the_addon(self):
+        origin, fragment = self.start(self.cluster.binary)
+        page = self.new_page(origin)
+        page.goto(f"/resources/deployments.apps?namespace=kube-system{fragment}")
         expect(page.locator(".list-row", has_text="dashboard")).to_contain_text("1/1")
+
+    def test_containers_and_hosts_start_after_a_rebuild_has_replaced_the_binary(self):
+        binary = Path(shutil.copy(self.cluster.binary, self.directory / "rebuilt"))
+        self.start(binary)
+        Path(shutil.copy(binary, self.directory / "next")).replace(binary)
+        kubectl = ["kubectl", f"--kubeconfig={self.data_dir}/kubeconfig", "--namespace=kube-system"]
+        self.until("the addon exists", lambda: "dashboard" in self.cluster.output(*kubectl, "get", "deployments"))
+        for actions in [], ["kill", "start"]:
+            for action in actions:
+                self.cluster.output(binary, "host", action, "node-1", f"--data-dir={self.data_dir}")
+            self.cluster.output(*kubectl, "set", "env", "deployment/dashboard", f"ROUND={len(actions)}")
+            self.cluster.output(*kubectl, "rollout", "status", "deployment/dashboard")
 
 
 def responds(origin):

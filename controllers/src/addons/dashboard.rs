@@ -3,14 +3,14 @@
 //! The Pod has no token and no role: users sign in with their own tokens.
 
 use super::metrics::METRICS_NODE_LABEL;
-use super::{APPLIED_ANNOTATION, Addon, IMAGE, Object, apply};
+use super::{Addon, IMAGE, Object, applied_hash, delete, plan};
 use crate::{
     controller::{Controller, Mode},
     ctx::{Action, Ctx, Key},
     error::{Context, Error},
     watch::Watch,
 };
-use client::Kind;
+use client::{Kind, Patch};
 use http::Method;
 use k8s_openapi::api::{
     apps::v1::Deployment,
@@ -28,6 +28,8 @@ const NAME: &str = "dashboard";
 /// ConfigMap of `trireme settings`.
 const SETTINGS: &str = "trireme-settings";
 const PORT: u16 = 8480;
+/// Revision of an empty store, which no object has. A server-side apply with it can create an object, but change none.
+const CREATE_ONLY: &str = "1";
 
 pub(crate) const DEF: Controller = Controller {
     name: "dashboard-addon-controller",
@@ -58,21 +60,38 @@ async fn reconcile(ctx: Arc<Ctx>, _: Key) -> Result<Action, Error> {
         let path = object.path();
         let current = ctx.client.request(Method::GET, &path, None).await;
         let current = current.ignore_not_found("get an addon's object")?;
-        if current.is_none_or(|current| is_ours(&current, &object.value)) {
-            ours.push(object);
+        if current.as_ref().is_none_or(|current| is_ours(current, &object.value)) {
+            ours.push((path, object.value, current));
         } else if is_wanted {
             tracing::warn!(path, "addon dashboard not installed: another object has its name");
             return Ok(Action::AwaitChange);
         }
     }
-    apply(&ctx, ours, !is_wanted).await?;
+    for (path, object, current) in ours {
+        if is_wanted {
+            if let Some(patch) = conditional_patch(object, current.as_ref()) {
+                ctx.client.patch_path(&path, &patch).await.context("apply an addon's object")?;
+            }
+        } else if let Some(current) = current {
+            delete(&ctx, &path, &current).await?;
+        }
+    }
     Ok(Action::AwaitChange)
+}
+
+/// The patch to apply, if any. It conflicts with an object that a user has created or changed since `current` was read.
+fn conditional_patch(object: Value, current: Option<&Value>) -> Option<Patch> {
+    let mut patch = plan(object, current.is_some(), current.and_then(applied_hash))?;
+    if let Patch::Apply { object, .. } = &mut patch {
+        let read = current.map(|current| current["metadata"]["resourceVersion"].clone());
+        object["metadata"]["resourceVersion"] = read.unwrap_or(CREATE_ONLY.into());
+    }
+    Some(patch)
 }
 
 /// The name is a common one, and a user's manifest that is applied over the addon's object keeps the annotation.
 fn is_ours(current: &Value, own: &Value) -> bool {
-    current["metadata"]["annotations"][APPLIED_ANNOTATION].is_string()
-        && current["spec"]["selector"] == own["spec"]["selector"]
+    applied_hash(current).is_some() && current["spec"]["selector"] == own["spec"]["selector"]
 }
 
 fn objects() -> [Object; 2] {
@@ -129,4 +148,36 @@ fn pod() -> Value {
         "containers": [container],
         "volumes": [{"name": "authority", "configMap": {"name": "kube-root-ca.crt"}}],
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{addons::APPLIED_ANNOTATION, config::Config, testing::Api};
+
+    #[test]
+    fn a_patch_holds_only_for_the_version_that_was_read() {
+        let earlier = json!({"metadata": {"resourceVersion": "7", "annotations": {APPLIED_ANNOTATION: "old"}}});
+        for (current, revision) in [(None, CREATE_ONLY), (Some(&earlier), "7")] {
+            let Some(Patch::Apply { object, .. }) = conditional_patch(json!({}), current) else {
+                panic!("no patch for {current:?}")
+            };
+            assert_eq!(object["metadata"]["resourceVersion"], revision);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_replaces_the_addons_during_its_removal_is_kept() {
+        let (api, shutdown, [service, _]) = (Api::default(), stdx::Shutdown::new(), objects());
+        let (path, mut own) = (service.path(), service.value);
+        own["metadata"] = json!({"uid": "addon", "annotations": {APPLIED_ANNOTATION: "hash"}});
+        api.put(&path, own);
+        let replace = async {
+            api.await_request("DELETE").await;
+            api.put(&path, json!({"metadata": {"uid": "user"}}));
+        };
+        let ctx = api.ctx(&DEF, Config::default(), &shutdown);
+        let (outcome, ()) = tokio::join!(reconcile(ctx, Key::default()), replace);
+        assert!(outcome.is_err() && api.get(&path).is_some());
+    }
 }

@@ -115,13 +115,10 @@ async fn apply(ctx: &Ctx, objects: Vec<Object>, is_disabled: bool) -> Result<(),
         let path = object.path();
         let current = ctx.client.request(Method::GET, &path, None).await;
         let current = current.ignore_not_found("get an addon's object")?;
-        let applied = current
-            .as_ref()
-            .and_then(|current| current["metadata"]["annotations"][APPLIED_ANNOTATION].as_str());
+        let applied = current.as_ref().and_then(applied_hash);
         if is_disabled {
-            if applied.is_some() {
-                let deleted = ctx.client.request(Method::DELETE, &path, None).await;
-                deleted.ignore_not_found("delete an addon's object")?;
+            if let Some(current) = current.as_ref().filter(|_| applied.is_some()) {
+                delete(ctx, &path, current).await?;
             }
             continue;
         }
@@ -130,6 +127,19 @@ async fn apply(ctx: &Ctx, objects: Vec<Object>, is_disabled: bool) -> Result<(),
         }
     }
     Ok(())
+}
+
+fn applied_hash(current: &Value) -> Option<&str> {
+    current["metadata"]["annotations"][APPLIED_ANNOTATION].as_str()
+}
+
+/// Fails with a conflict if a user has replaced or changed the object since it was read.
+async fn delete(ctx: &Ctx, path: &str, current: &Value) -> Result<(), Error> {
+    let metadata = &current["metadata"];
+    let read = json!({"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]});
+    let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": read});
+    let deleted = ctx.client.request(Method::DELETE, path, Some(&options)).await;
+    deleted.ignore_not_found("delete an addon's object").map(drop)
 }
 
 /// The patch to apply, if any. An object that another client created under this name is left alone.

@@ -104,6 +104,13 @@ impl Api {
                 state.objects.insert(object.to_owned(), written.clone());
                 Some(written)
             }
+            Method::DELETE
+                if state.objects.get(path).is_some_and(|one| names_other_uid(request, one)) =>
+            {
+                let mut response = Response::new(full("Precondition failed"));
+                *response.status_mut() = StatusCode::CONFLICT;
+                return response;
+            }
             Method::DELETE => {
                 let gone = state.objects.remove(path);
                 gone.map(|_| json!({"kind": "Status", "status": "Success"}))
@@ -131,6 +138,11 @@ impl Api {
         let first = stream::iter([Ok::<_, BoxError>(Frame::data(Bytes::from(text)))]);
         Response::new(StreamBody::new(first.chain(stream::pending())).boxed_unsync())
     }
+}
+
+fn names_other_uid(deletion: &Request<Bytes>, object: &Value) -> bool {
+    let options: Value = serde_json::from_slice(deletion.body()).unwrap_or_default();
+    options["preconditions"]["uid"].as_str().is_some_and(|uid| object["metadata"]["uid"] != uid)
 }
 
 /// Whether a path belongs to a collection across all namespaces.
