@@ -31,9 +31,25 @@ pub(crate) fn check(path: &str) -> Result<Option<String>, Status> {
     Ok(subresource.map(|name| (*name).to_owned()))
 }
 
+/// Checks a namespace that becomes part of a path. An empty one stands for all.
+pub(crate) fn check_namespace(name: &str) -> Result<(), Status> {
+    if name.is_empty() || api::meta::dns1123_label(name).is_empty() {
+        return Ok(());
+    }
+    let message = format!("invalid namespace {name:?}: must be a lowercase RFC 1123 label");
+    Err(Status::bad_request(&message))
+}
+
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use super::{check, check_namespace};
+
+    #[test]
+    fn a_namespace_cannot_lead_to_another_path() {
+        let accepted =
+            ["", "shop", "a/pods/b/proxy", "a?", ".."].map(|it| check_namespace(it).is_ok());
+        assert_eq!(accepted, [true, true, false, false, false]);
+    }
 
     #[test]
     fn the_proxy_is_refused_in_every_spelling() {

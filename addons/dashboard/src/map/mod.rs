@@ -10,7 +10,7 @@ mod tests;
 
 pub(crate) use source::Sources;
 
-use crate::{failure::status_of, sink::Sink, user::User};
+use crate::{api_path::check_namespace, failure::status_of, sink::Sink, user::User};
 use api::status::Status;
 use client::Client;
 use end::{Key, Level};
@@ -100,9 +100,8 @@ impl Parameters {
     fn filter(&self) -> Result<Filter<'_>, Status> {
         let Self { namespace, focus, search, .. } = self;
         let group = Key::parse_group(focus);
-        let problem = if !namespace.is_empty() && !is_namespace(namespace) {
-            format!("invalid namespace {namespace:?}: must be a lowercase RFC 1123 label")
-        } else if !focus.is_empty() && group.is_none() {
+        check_namespace(namespace)?;
+        let problem = if !focus.is_empty() && group.is_none() {
             format!(
                 "invalid focus {focus:?}: must look like workload/NAMESPACE/KIND/NAME or host/NAME"
             )
@@ -117,7 +116,7 @@ impl Parameters {
 }
 
 fn is_namespace(name: &str) -> bool {
-    api::meta::dns1123_label(name).is_empty()
+    !name.is_empty() && check_namespace(name).is_ok()
 }
 
 impl Scope {

@@ -17,7 +17,7 @@ use tokio::time::MissedTickBehavior;
 
 use self::census::{Census, Summary};
 use crate::list_watch::{Form, ListWatch, Source, Update};
-use crate::{sink::Sink, user::User};
+use crate::{api_path, sink::Sink, user::User};
 
 const SEND_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -30,6 +30,7 @@ pub(crate) struct Parameters {
 }
 
 pub(crate) async fn run(user: User, parameters: Parameters, sink: Sink) -> Result<(), Status> {
+    api_path::check_namespace(&parameters.namespace)?;
     let watch = |path, form| {
         ListWatch::new(user.client.clone(), Source { path, form, ..Source::default() })
     };
