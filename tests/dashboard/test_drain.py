@@ -96,8 +96,11 @@ class Drain(DashboardTest):
 
     @slow
     def test_a_pod_that_arrives_after_the_plan_needs_consent_too(self):
-        self.plan(workload("web", **ON_NODE))
+        self.plan(pod("web", **ON_NODE))
+        self.dialog.get_by_label("--force").check()
         self.until_ready(self.create(pod("late", **ON_NODE)))
         self.button("Drain", self.dialog).click()
         expect(self.dialog).to_contain_text("A new Pod needs your consent")
         self.assertEqual(self.running(), ["late", "web"])
+        self.button("Drain", self.dialog).click()
+        expect(self.dialog).to_contain_text("The node is drained")

@@ -54,7 +54,7 @@ export function Drain({ onClose, ...node }) {
     const { signal } = abort.current;
     setPhase({ name: "running" });
     try {
-      await drain(node, consents, signal, (all, outage) => setProgress({ entries: all, outage }));
+      await drain(node, entries ?? [], signal, (all, outage) => setProgress({ entries: all, outage }));
       setPhase({ name: "done" });
     } catch (error) {
       if (error !== signal.reason) return setPhase({ name: "failed", message: /** @type {Error} */ (error).message });

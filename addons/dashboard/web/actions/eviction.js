@@ -35,17 +35,18 @@ export function isBlocked({ needs }, consents) {
 /**
  * Cordons a node, evicts its Pods and waits until they are gone. After an abort it sends no further eviction.
  * @param {Target} node
- * @param {Consent[]} consents
+ * @param {Entry[]} agreed The plan that the user has consented to.
  * @param {AbortSignal} signal
  * @param {(entries: Entry[], outage?: string) => void} report
  */
-export async function drain(node, consents, signal, report) {
+export async function drain(node, agreed, signal, report) {
   await patchSpec(node, { unschedulable: true });
   // Pods may have arrived between the plan that the user saw and the cordon.
   const entries = await plan(node);
   report(entries);
-  if (entries.some((entry) => isBlocked(entry, consents))) {
-    throw new Error("A new Pod needs your consent. The node is cordoned, and nothing was evicted.");
+  const consents = new Map(agreed.map(({ pod, needs }) => [pod.metadata.uid, needs]));
+  if (entries.some((entry) => isBlocked(entry, consents.get(entry.pod.metadata.uid) ?? []))) {
+    throw new Error("A new Pod needs your consent. The node is cordoned, and nothing was evicted. Check the list.");
   }
   const remaining = () => entries.filter(({ state }) => ["To evict", "Waiting", "Terminating"].includes(state));
   while (remaining().length) {
