@@ -94,6 +94,8 @@ async function resume(token) {
 function enter(next) {
   const { user, cluster } = session.get();
   if (entered && (!user || user !== next.user || cluster !== next.cluster)) {
+    // The user may refuse the reload for unsaved text, which must not be saved with the new session.
+    secret.set(null);
     location.reload();
     return;
   }
