@@ -1,7 +1,7 @@
 // The editor: a transparent textarea, with the browser's own undo, search and input methods, over coloured lines.
 import { html, useLayoutEffect, useMemo, useRef, useState } from "../core/view.js";
 import { Notice } from "../ui/states.js";
-import { highlighter } from "./highlight.js";
+import { hanging, highlighter } from "./highlight.js";
 
 /** @import {Problem} from "./document.js" */
 /** @typedef {{currentTarget: HTMLTextAreaElement}} AreaEvent */
@@ -21,7 +21,10 @@ export function Listing({ text }) {
     if (lines.length > MAX_LISTING_LINES) return html`<${Editor} text=${text} />`;
     const paint = highlighter(lines);
     return html`<div class="editor-lines editor-listing" role="region" aria-label="YAML" tabindex="0">
-      ${lines.map((_, index) => html`<div class="editor-line" data-line=${index + 1}>${paint(index) || "\n"}</div>`)}
+      ${lines.map(
+        (line, index) => html`<div class="editor-line" style=${hanging(line)}
+        data-line=${index + 1}>${paint(index) || "\n"}</div>`,
+      )}
     </div>`;
   }, [text]);
 }

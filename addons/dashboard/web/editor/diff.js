@@ -2,14 +2,17 @@
 import { plural } from "../core/format.js";
 import { html, useMemo, useState } from "../core/view.js";
 import { diffArrays } from "../vendor/diff/array.js";
-import { highlighter } from "./highlight.js";
+import { hanging, highlighter } from "./highlight.js";
 
 const CONTEXT_LINES = 3;
 const PAGE_LINES = 1000;
 /** Beyond this many changed lines the texts count as wholly different; the search is quadratic. */
 const MAX_EDITS = 2000;
 
-/** @typedef {{tag: "ins" | "del" | "div", start: number, count: number, paint: ReturnType<typeof highlighter>}} Run */
+/**
+ * @typedef {{tag: "ins" | "del" | "div", start: number, count: number, lines: string[],
+ *   paint: ReturnType<typeof highlighter>}} Run
+ */
 
 /** @param {{before: string, after: string}} props */
 export function Diff({ before, after }) {
@@ -24,7 +27,7 @@ export function Diff({ before, after }) {
 }
 
 /** @param {{run: Run, first: boolean, last: boolean}} props */
-function Lines({ run: { tag, start, count, paint }, first, last }) {
+function Lines({ run: { tag, start, count, lines, paint }, first, last }) {
   const changed = tag !== "div";
   const [head, setHead] = useState(changed ? PAGE_LINES : first ? 0 : CONTEXT_LINES);
   const tail = changed || last ? 0 : CONTEXT_LINES;
@@ -32,7 +35,8 @@ function Lines({ run: { tag, start, count, paint }, first, last }) {
   const rows = (from, length) =>
     Array.from(
       { length },
-      (_, n) => html`<${tag} class="editor-line" data-line=${from + n + 1}>${paint(from + n)}<//>`,
+      (_, n) => html`<${tag} class="editor-line" style=${hanging(lines[from + n])}
+        data-line=${from + n + 1}>${paint(from + n)}<//>`,
     );
   const folded = count - head - tail;
   if (folded <= 1) return rows(start, count);
@@ -58,9 +62,9 @@ function runsOf(before, after) {
     { added: true, removed: false, count: current.lines.length },
   ];
   return changes.map(({ added, removed, count }) => {
-    const { start, paint } = removed ? old : current;
+    const { start, lines, paint } = removed ? old : current;
     if (!added) old.start += count;
     if (!removed) current.start += count;
-    return { tag: added ? "ins" : removed ? "del" : "div", start, count, paint };
+    return { tag: added ? "ins" : removed ? "del" : "div", start, count, lines, paint };
   });
 }

@@ -6,6 +6,7 @@ await stylesheet(new URL("./editor.css", import.meta.url));
 
 /** Longer lines stay plain, which bounds the work of the patterns. */
 const MAX_LENGTH = 500;
+const MAX_HANG = 16;
 const LINE = /^(\s*(?:-(?: +|$))*)(?:("[^"]*"|'[^']*'|[^\s#"'{[][^#]*?)(:(?:\s+|$)))?(.*)$/s;
 const VALUE = /^("(?:[^"\\]|\\.)*"|'[^']*'|.*?)((?:^|\s)#.*)?$/s;
 
@@ -44,4 +45,12 @@ export function highlighter(lines) {
     ];
     return tokens.map(([name, text]) => text && html`<span class="editor-${name}">${text}</span>`);
   };
+}
+
+/**
+ * Style of a line that wraps: its rest starts further in than the line, so that it does not look like a key.
+ * @param {string} line
+ */
+export function hanging(line) {
+  return { "--hang": `${Math.min(line.search(/\S|$/) + 2, MAX_HANG)}ch` };
 }

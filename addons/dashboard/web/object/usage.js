@@ -65,7 +65,7 @@ export function Usage({ object, podSpec }) {
 /** @param {import("../core/api.js").Failure} [error] */
 function absence(error) {
   if (error && error.code !== 404) return `No metrics: ${error.message}`;
-  return kindById("pods.metrics.k8s.io") ? "No sample yet" : "The cluster does not serve metrics.k8s.io.";
+  return !error || kindById("pods.metrics.k8s.io") ? "No sample yet" : "The cluster does not serve metrics.k8s.io.";
 }
 
 /**
