@@ -5,6 +5,7 @@ The guest is first a node of a master outside, which is fast and outlives a powe
 """
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -184,6 +185,24 @@ def the_service_answers_by_port_address_and_name(machine: Machine) -> None:
     until_served(machine)
     searches = machine.in_pod(WEB, "grep search /etc/resolv.conf")
     expect(searches, "search default.svc.cluster.local svc.cluster.local cluster.local\n")
+
+
+def flows_name_the_process_and_the_denying_policy(machine: Machine) -> None:
+    address = machine.get(f"pods/{WEB}")["status"]["podIP"]
+    only_web = {"podSelector": {"matchLabels": {"app": "web"}}, "ingress": [{"ports": [{"port": 8080}]}]}
+    calls = f"trap 'exit 0' TERM; while sleep 1; do wget -qO- http://{address}:8080; nc -w 1 {address} 22; done"
+    machine.create(resource("NetworkPolicy", "only-web", only_web, "networking.k8s.io/v1"), pod("caller", calls))
+
+    def flows(port: int) -> list[Object]:
+        found = json.loads(machine.kubectl("get", "--raw", "/apis/flows.trireme.dev/v1/namespaces/default/flows"))
+        return [one for one in found["items"] if one["source"].get("pod") == "caller" and one["port"] == port]
+
+    try:
+        until("the server is named", lambda: any(one["destination"].get("process") for one in flows(8080)))
+        until("bytes are counted", lambda: any(one["receivedBytes"] for one in flows(8080)))
+        until("the policy is named", lambda: any("only-web" in str(one.get("denial")) for one in flows(22)))
+    finally:
+        machine.kubectl("delete", "networkpolicy/only-web", "pod/caller")
 
 
 def the_container_has_its_limits_and_no_swap(machine: Machine) -> None:
@@ -415,6 +434,7 @@ AS_NODE: list[Scenario] = [
     the_node_recovers_from_a_shutdown_that_fails,
     a_pod_with_a_volume_starts,
     the_service_answers_by_port_address_and_name,
+    flows_name_the_process_and_the_denying_policy,
     the_container_has_its_limits_and_no_swap,
     qos_classes_weigh_as_their_requests,
     all_pods_together_leave_the_reserved_memory,

@@ -160,7 +160,8 @@ class Machine:
         """Creates objects in the default namespace, without the discovery of all groups."""
         for one in objects:
             root = "apis" if "/" in one["apiVersion"] else "api"
-            path = f"/{root}/{one['apiVersion']}/namespaces/default/{one['kind'].lower()}s"
+            plural = re.sub("y$", "ie", one["kind"].lower()) + "s"
+            path = f"/{root}/{one['apiVersion']}/namespaces/default/{plural}"
             self.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(one))
 
     def in_pod(self, name: str, line: str) -> str:
