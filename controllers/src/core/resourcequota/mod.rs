@@ -5,6 +5,7 @@
 //! when the limits of a quota change, but not when admission has updated the usage: the cache may
 //! not contain the admitted object yet.
 
+mod cache_revisions;
 mod devices;
 mod usage;
 
@@ -15,6 +16,7 @@ use crate::{
     pods, served,
     watch::Watch,
 };
+use cache_revisions::CacheRevisions;
 use client::Resource;
 use k8s_openapi::{
     api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, ResourceQuotaStatus, Service},
@@ -26,7 +28,7 @@ use usage::{Amounts, Content};
 
 /// Interval at which quotas are recalculated in any case.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
-/// Interval at which a quota is recalculated while a custom resource is being listed.
+/// Interval at which a quota is recalculated while a custom resource is being listed, or a cache is behind.
 const LISTING_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) const DEF: Controller = Controller {
@@ -110,31 +112,30 @@ fn of_namespace(ctx: &Ctx, namespace: &str) -> Vec<Key> {
     all.iter().map(|quota| Key::of(&**quota)).collect()
 }
 
-/// Numbers of objects in a namespace, by the names in quotas; `None` for a custom resource that is
-/// still being listed.
-fn counts(ctx: &Ctx, namespace: &str, wanted: &Amounts) -> HashMap<String, Option<i64>> {
-    let mut counts = HashMap::new();
+/// Resources whose objects a quota counts, by their names in it.
+fn counted_by(ctx: &Ctx, wanted: &Amounts) -> HashMap<String, Resource> {
+    let mut resources = HashMap::new();
     for resource in counted() {
         let name = count_name(&resource);
         let full = format!("count/{name}");
         if wanted.contains_key(&full) || wanted.contains_key(&name) {
-            let number = count(ctx, &resource, namespace);
-            counts.insert(full, number);
-            counts.insert(name, number);
+            resources.insert(full, resource.clone());
+            resources.insert(name, resource);
         }
     }
     let definitions = ctx.cache::<CustomResourceDefinition>();
-    for name in wanted.keys().filter(|name| !counts.contains_key(*name)).collect::<Vec<_>>() {
+    for name in wanted.keys().filter(|name| !resources.contains_key(*name)).collect::<Vec<_>>() {
         // The name of a definition is that of its resource in quotas.
         let definition = name.strip_prefix("count/").and_then(|name| definitions.get("", name));
         let resource = definition.and_then(|definition| served::custom(&definition));
         if let Some(resource) = resource.filter(|resource| resource.namespaced) {
-            counts.insert(name.clone(), count(ctx, &resource, namespace));
+            resources.insert(name.clone(), resource);
         }
     }
-    counts
+    resources
 }
 
+/// Number of objects in a namespace; `None` for a custom resource that is still being listed.
 fn count(ctx: &Ctx, resource: &Resource, namespace: &str) -> Option<i64> {
     let informer = ctx.informers.metadata(resource);
     let number = || i64::try_from(informer.list_ns(namespace).len()).unwrap_or(i64::MAX);
@@ -147,7 +148,10 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     };
     let Some(spec) = &quota.spec else { return Ok(Action::AwaitChange) };
     let hard = spec.hard.clone().unwrap_or_default();
-    let counts = counts(&ctx, &key.namespace, &hard);
+    let resources = counted_by(&ctx, &hard);
+    let caches = CacheRevisions::read(&ctx, &hard, &resources);
+    let number = |(name, resource)| (name, count(&ctx, &resource, &key.namespace));
+    let counts: HashMap<String, Option<i64>> = resources.into_iter().map(number).collect();
     let unknown: Vec<&String> =
         counts.iter().filter(|(_, number)| number.is_none()).map(|(name, _)| name).collect();
     let content = Content {
@@ -166,6 +170,9 @@ async fn reconcile(ctx: Arc<Ctx>, key: Key) -> Result<Action, Error> {
     // The last known usage stays until the objects are counted.
     let kept = unknown.iter().filter_map(|name| old_used.get_key_value(*name));
     used.extend(kept.map(|(name, amount)| (name.clone(), amount.clone())));
+    if caches.are_behind(&ctx, &quota, &used).await? {
+        return Ok(Action::RequeueAfter(LISTING_POLL_INTERVAL));
+    }
     let same = old.hard.as_ref() == Some(&hard) && usage::equal(&old_used, &used);
     if !same {
         let mut quota = copy(&quota);
@@ -223,5 +230,36 @@ mod tests {
         ctx.informers.metadata(&resource).synced().await;
         let next = reconcile(ctx, key).await.expect("reconciled");
         assert_eq!((next, used()), (Action::RequeueAfter(RESYNC_INTERVAL), json!("2")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn usage_is_not_lowered_for_an_object_that_the_cache_still_lacks() {
+        for (name, plural) in [
+            ("pods", "pods"),
+            ("requests.cpu", "pods"),
+            ("count/secrets", "secrets"),
+            ("services.nodeports", "services"),
+            ("requests.storage", "persistentvolumeclaims"),
+        ] {
+            let (api, shutdown) = (Api::default(), Shutdown::new());
+            let ctx = api.ctx(&DEF, Config::default(), &shutdown);
+            let path = "/api/v1/namespaces/ns/resourcequotas/q";
+            let meta = json!({"name": "q", "namespace": "ns", "resourceVersion": "5"});
+            let quota = json!({"metadata": meta, "spec": {"hard": {name: "1"}},
+                "status": {"hard": {name: "1"}, "used": {name: "1"}}});
+            ctx.client.request(http::Method::PUT, path, Some(&quota)).await.expect("stored");
+            let mut informers = Watch::informers_only(&ctx.informers);
+            watch(&mut informers);
+            join_all(informers.synced).await;
+            for (items, expected) in [(json!([{"metadata": meta}]), "1"), (json!([]), "0")] {
+                api.put(&format!("/api/v1/namespaces/ns/{plural}"), json!({"items": items}));
+                reconcile(ctx.clone(), Key::new("ns", "q")).await.expect("reconciled");
+                assert_eq!(
+                    api.get(path).expect("the quota")["status"]["used"][name],
+                    expected,
+                    "{name}"
+                );
+            }
+        }
     }
 }
